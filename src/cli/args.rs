@@ -9,7 +9,7 @@ use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
     archive, backup, bundle, certs, debug, doctor, du, exit, explain, export, help, import, init, inspect, lesson,
-    load, lock, members, pages, playground, ready, restore, salvage, sim, top, trace, user,
+    load, lock, members, pages, playground, ready, restore, salvage, settings, sim, top, trace, user,
 };
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -29,7 +29,10 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
     [
         ("Data", [data, names("stat history undo lock export import sync")].concat()),
         ("Diagnostics", names("status ready top du trace explain doctor verify debug bundle")),
-        ("Administration", [names("init members backup archive restore salvage inspect certs user"), admin].concat()),
+        (
+            "Administration",
+            [names("init members backup archive restore salvage inspect certs user settings"), admin].concat(),
+        ),
         ("Testing and learning", names("cluster run bench check sim lesson playground")),
         ("Shell integration", names("shell completions man")),
     ]
@@ -82,6 +85,7 @@ pub(super) enum Command {
     /// cluster with users, this requires the admin right.
     Verify,
     User(user::UserArgs),
+    Settings(settings::SettingsArgs),
     Init(init::InitArgs),
     Members(members::MembersArgs),
     Inspect(inspect::InspectArgs),

@@ -49,7 +49,7 @@ enum Action {
         #[arg(long = "dir", value_name = "DIR", default_value = "certs")]
         folder: PathBuf,
     },
-    /// Create a user certificate
+    /// Create a user certificate; `synod user add NAME --no-secret` gives it its rights
     User {
         /// User name: letters, digits, and . _ @ -
         name: String,
@@ -210,6 +210,8 @@ fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
              synodd … --tls-ca ca.crt --tls-cert tls.crt --tls-key tls.key\n";
     text += "\nA client needs them, too, as flags or as variables:\n";
     text += &folder.exports(&admin);
+    text += "\nEvery user's certificate has all rights, until you add the first user to the running cluster:\n  \
+             synod user add shop own=shop/\n";
     Ok(text)
 }
 

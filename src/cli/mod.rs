@@ -25,7 +25,8 @@
 //! * `sim`: simulated clusters under faults. `lesson`: what goes wrong if a rule of the protocol is broken.
 //!   `playground`: a simulated cluster in the browser.
 //! * `shell`: a prompt for all commands. `pages`: completion scripts of shells, and manual pages.
-//! * `user`: the users file of nodes. `secret`: the secret of this program's user.
+//! * `user` and `settings`: what the cluster keeps beside its data. `cluster_config`: how both change it.
+//!   `secret`: the secret of this program's user.
 //! * `table`: aligned columns. `shell_words`: the words of a suggested command. `temp_dir`: where large
 //!   temporary files go.
 //! * Elsewhere: [`synod_lab::cluster`] and `synod_workload` bring their own subcommands.
@@ -39,6 +40,7 @@ mod cache;
 mod certs;
 mod check;
 mod cluster;
+mod cluster_config;
 mod collection_lines;
 mod collection_writes;
 mod data;
@@ -71,10 +73,12 @@ mod quota;
 mod ready;
 mod reports;
 mod restore;
+mod restore_config;
 mod restore_owner;
 mod salvage;
 mod saved_ttls;
 mod secret;
+mod settings;
 mod shell;
 mod shell_words;
 mod sick_nodes;
@@ -154,6 +158,7 @@ fn run(cli: &Cli) -> CliResult {
         Command::Du(args) => du::execute(&cli.global, args),
         Command::Bundle(args) => bundle::execute(&cli.global, args),
         Command::User(args) => user::execute(&cli.global, args),
+        Command::Settings(args) => settings::execute(&cli.global, args),
         Command::Init(args) => init::execute(&cli.global, args),
         Command::Members(args) => members::execute(&cli.global, args),
         Command::Check(args) => check::execute(args, cli.global.output == Output::Json),

@@ -5,6 +5,7 @@
 //! ([`synod_engine::storage::backup`]).
 
 use super::data_file::{self, DataFile};
+use super::restore_config::ConfigFlags;
 use super::restore_owner::Owner;
 use super::saved_ttls::Expiries;
 use super::{CliError, CliResult, Exit, Global, Output};
@@ -44,6 +45,8 @@ pub(super) struct RestoreArgs {
     /// same N for every node
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=backup::MIN_REVISION_MAX))]
     min_revision: Option<u64>,
+    #[command(flatten)]
+    config: ConfigFlags,
 }
 
 pub(super) fn execute(global: &Global, args: &RestoreArgs) -> CliResult {
@@ -119,8 +122,10 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
         let file = file.try_clone();
         file.map_err(|source| refusal(Failure::new("read", name.clone(), source).into()))
     };
-    let min_revision = args.min_revision.unwrap_or(0);
-    let proven = backup::prove_with_min_revision(reopen()?, &name, min_revision).map_err(refusal)?;
+    let (header, saved) = backup::cluster_config(reopen()?, &name).map_err(refusal)?;
+    let cluster_config = args.config.choose(&header, saved)?;
+    let choices = backup::Choices { min_revision: args.min_revision.unwrap_or(0), cluster_config };
+    let proven = backup::prove_with(reopen()?, &name, &choices).map_err(refusal)?;
     let expiries = Expiries::count(reopen()?, &name).map_err(refusal)?;
 
     for target in targets.iter() {

@@ -29,6 +29,9 @@ pub(super) struct TlsFlags {
     /// Private key for --tls-cert (PEM)
     #[arg(long, global = true, env = "SYNOD_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
+    /// Whether the certificate is meant to be a node's.
+    #[arg(skip)]
+    is_of_node: bool,
     /// The files, once they were read.
     #[arg(skip)]
     security: OnceLock<Security>,
@@ -49,6 +52,11 @@ impl TlsFlags {
         let security = self.inherited.into_iter().fold(security, Security::with_inherited_cluster);
         let security = self.cluster_id.into_iter().fold(security, Security::with_cluster_id);
         Ok(self.security.get_or_init(|| security))
+    }
+
+    /// The same flags for `--as-voter`, which shows a node's certificate.
+    pub(super) fn of_node(&self) -> TlsFlags {
+        TlsFlags { is_of_node: true, security: OnceLock::new(), ..self.clone() }
     }
 
     /// The cluster that the clients with these flags stay with, once there is one.
@@ -72,6 +80,10 @@ impl TlsFlags {
         };
 
         let load = |own| Security::tls(ca, own).map_err(|error| error.to_string());
+        if self.is_of_node {
+            return load(own);
+        }
+
         let is_per_node = own.as_ref().is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
         let mut security = load(if is_per_node { None } else { own })?;
 

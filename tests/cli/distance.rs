@@ -4,7 +4,7 @@ use clap::CommandFactory;
 use synod::cli::Cli;
 
 /// The commands that talk to no cluster, or only to one that they start themselves.
-const LOCAL: [&str; 20] = [
+const LOCAL: [&str; 14] = [
     "certs init",
     "certs node",
     "certs renew",
@@ -19,12 +19,6 @@ const LOCAL: [&str; 20] = [
     "restore",
     "salvage",
     "sim",
-    "user add",
-    "user add-secret",
-    "user drop-secret",
-    "user list",
-    "user remove",
-    "user set-rights",
 ];
 
 /// A line for `sh` that must succeed, and a part of what it must print. `$N1` to `$N5` are the nodes' addresses.
@@ -103,7 +97,11 @@ const USES: [&[Case]; 8] = [
         ("synod doctor; test $? -le 1", "ok      all nodes answer"),
         ("synod finish-upgrade", ""),
     ],
-    &[("echo 'put scripted 1' | synod run -", "put")],
+    &[
+        ("echo 'put scripted 1' | synod run -", "put"),
+        ("synod settings set redis-flush=off", "to reverse this"),
+        ("synod settings apply", "redis-flush=on"),
+    ],
 ];
 
 /// These cases come last, because they fill the link or move the leadership.
@@ -123,7 +121,14 @@ const WITH_TLS: &[Case] = &[
     ("synod ready --all --timeout 30s", "ready"),
     ("synod put color blue", "OK"),
     ("synod status", "leader"),
-    ("synod user check --users users", ""),
+    ("synod user check users", "in force"),
+    ("synod user add shop own=shop/", "added"),
+    ("synod user set-rights shop read", "changed"),
+    ("synod user add-secret shop", "added"),
+    ("synod user drop-secret shop", "dropped"),
+    ("synod user list", "shop"),
+    ("synod user remove shop", "removed"),
+    ("synod user apply users", "already"),
     ("synod backup copy.snap", "copy.snap"),
 ];
 

@@ -13,9 +13,12 @@ pub(crate) mod members;
 #[cfg(target_os = "linux")]
 mod power_cut;
 mod remote;
+mod restored_users;
 mod rust_client;
 mod salvage;
+mod settings;
 mod storage;
+mod users;
 
 use crate::support::background::Background;
 use crate::support::ports::Ports;

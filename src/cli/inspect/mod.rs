@@ -4,13 +4,14 @@
 //! read as one log; this distinguishes a torn tail from damage. Each part is one line.
 //!
 //! * `show`: each part as a JSON object. `printer`: the output. `hex`: bytes in hex. `count`: the keys of a backup.
-//!   The parser: [`synod_engine::storage::inspect`].
+//!   `users`: the users of a backup or of directories. The parser: [`synod_engine::storage::inspect`].
 
 mod count;
 mod hex;
 mod printer;
 mod show;
 mod text;
+mod users;
 
 use super::data_file::{self, DataFile};
 use super::{CliError, CliResult, Exit, Global};
@@ -55,9 +56,16 @@ pub(super) struct InspectArgs {
     /// With --output json, print its header, which counts all keys. Exits with 1 if the file is not a backup
     #[arg(long, conflicts_with = "hex")]
     count: bool,
+    /// Print only the users of one backup, or the newest users in the data directories of one cluster, as a file for
+    /// `synod restore --users`. Exits with 1 if there are none
+    #[arg(long, conflicts_with_all = ["hex", "check", "count"])]
+    users: bool,
 }
 
 pub(super) fn execute(global: &Global, args: &InspectArgs) -> CliResult {
+    if args.users {
+        return users::run(global, &args.files);
+    }
     if args.count {
         return count::run(&args.files, args.check, global.output);
     }

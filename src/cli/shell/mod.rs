@@ -381,9 +381,12 @@ fn reads_stdin(cli: &Cli, words: &[OsString]) -> bool {
     match &cli.command {
         Command::Data(DataCommand::Txn { file, .. }) => file == "-",
         Command::Data(command) => command.clone().values_mut().iter().any(|value| is_stdin(value)),
-        Command::Import(_) | Command::Inspect(_) | Command::Check(_) | Command::Run(_) | Command::Restore(_) => {
-            words.iter().any(|word| word == "-")
-        }
+        Command::Import(_)
+        | Command::Inspect(_)
+        | Command::Check(_)
+        | Command::Run(_)
+        | Command::Restore(_)
+        | Command::User(_) => words.iter().any(|word| word == "-"),
         _ => false,
     }
 }

@@ -1,19 +1,24 @@
-//! `synod user check`: compares a users file with the one that each member has in force.
+//! `synod user check`: compares a users file with the users in force.
 //!
-//! A member that does not answer fails the check, even a read replica: it would return with the users of its old file.
-//!
-//! It compares the file's SHA-256 with the `users` field in each member's status.
+//! An admin compares it with the cluster's table. Without a table, or without the right to read it, the file's SHA-256 is
+//! compared with the `users` field in each member's status. A member that does not answer then fails the check, even a
+//! read replica: without a table, it would return with the users of its old file.
 
+use super::cluster::users_of;
+use super::{apply_command, show};
+use crate::cli::cluster_config::{self, Editor, VoterFlag};
 use crate::cli::{CliError, CliResult, Exit, Global, Output, exit};
+use clap::Args;
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{NodeStatus, PROBE_TIMEOUT};
 use synod_command::console::print;
 use synod_command::text::{self, escape};
+use synod_gateway::access::UserTable;
 use synod_node::users_file::{self, FILE_BYTES_MAX};
 use synod_paxos::NodeId;
 
@@ -21,11 +26,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest wait without `--timeout`. A node takes up to 10 s to notice a new file.
 const RELOAD_WAIT: Duration = Duration::from_secs(15);
 
+/// Check that the users of a file are in force
+///
+/// If they are not, it prints what `synod user apply` would change, and exits with 1. Any user may run it, but without the
+/// admin right, and before `synod finish-upgrade`, it compares the file byte for byte with what each member has. It then
+/// waits up to 15 s, or --timeout, and fails if a member does not answer.
+#[derive(Args, Debug)]
+pub(super) struct CheckArgs {
+    /// A users file; - means standard input
+    #[arg(value_name = "FILE", required_unless_present = "users")]
+    path: Option<PathBuf>,
+    /// The same as FILE
+    #[arg(long, value_name = "FILE", conflicts_with = "path")]
+    users: Option<PathBuf>,
+    #[command(flatten)]
+    voter: VoterFlag,
+}
+
 /// How the users of a member compare with the file.
 #[derive(PartialEq, Eq)]
 enum State {
     Same,
     Different,
+    /// The cluster's table has other users.
+    Unapplied,
     /// The node keeps older users, because the file on its disk has this problem.
     Refused(String),
     /// The node runs without a users file.
@@ -42,6 +66,7 @@ impl State {
         };
         match status.users.and_then(|digits| u64::from_str_radix(&digits, 16).ok()) {
             Some(found) if found == hash => State::Same,
+            _ if status.config_slot.is_some() => State::Unapplied,
             Some(_) => status.users_problem.map_or(State::Different, State::Refused),
             None => State::Off,
         }
@@ -50,7 +75,7 @@ impl State {
     fn name(&self) -> &'static str {
         match self {
             State::Same => "same",
-            State::Different => "different",
+            State::Different | State::Unapplied => "different",
             State::Refused(_) => "refused",
             State::Off => "off",
             State::Unknown(_) => "unknown",
@@ -62,21 +87,54 @@ impl State {
         let text = match self {
             State::Same => "has this file in force".into(),
             State::Different => "has another file in force: copy this one to it".into(),
+            State::Unapplied => "has other users in force: an admin can change that with `synod user apply`".into(),
             State::Refused(why) => format!("keeps its previous users, because it has refused its {why}"),
             State::Off => "runs without --users, so every client has full access there".into(),
-            State::Unknown(why) => {
-                format!("does not answer ({why}); if it is down, it needs this file before it starts")
-            }
+            State::Unknown(why) => format!("does not answer ({why}), so its users are unknown"),
         };
         text.replace(char::is_control, " ")
     }
 }
 
 /// Runs the command and returns the exit code.
-pub(super) fn run(global: &Global, path: &Path) -> CliResult {
+pub(super) fn run(global: &Global, args: &CheckArgs) -> CliResult {
+    let path = args.path.as_ref().or(args.users.as_ref()).expect("clap requires one of them");
     let bytes = read(path).map_err(|error| io::Error::other(format!("{}: {error}", text::name(path))))?;
-    let (_, hash) = users_file::parse(path, bytes).map_err(io::Error::other)?;
+    let (_, hash) = users_file::parse(path, bytes.clone()).map_err(io::Error::other)?;
 
+    // Without a table, the check needs no leader.
+    let mut editor = Editor::connect(global, args.voter)?;
+    let members = cluster_config::members(editor.global())?;
+    if members.iter().flat_map(NodeStatus::view).any(|status| status.config_slot.is_some())
+        && let Some(stored) = editor.read_if_permitted()?
+    {
+        let wanted = UserTable::founded_by(&text::decode(bytes).map_err(CliError::not_done)?);
+        return compare_with_table(global, path, &wanted.map_err(CliError::not_done)?, &users_of(&stored.config)?);
+    }
+    compare_with_members(editor.global(), hash)
+}
+
+fn compare_with_table(global: &Global, path: &Path, wanted: &UserTable, in_force: &UserTable) -> CliResult {
+    let changes = wanted.changes_since(in_force);
+    let text = match global.output {
+        Output::Json => {
+            let is_confirmed = changes.is_empty();
+            escape::json_line(
+                json!({ "confirmed": is_confirmed, "nodes": [], "changes": show::changes_as_json(&changes) }),
+            )
+        }
+        Output::Text if changes.is_empty() => "the cluster has this file in force\n".into(),
+        Output::Text => show::changes_as_text(&changes),
+    };
+    print(text.as_bytes())?;
+
+    if changes.is_empty() {
+        return Ok(Exit::Done);
+    }
+    Err(CliError::new(Exit::No, format!("not confirmed: these changes still need: {}", apply_command(global, path))))
+}
+
+fn compare_with_members(global: &Global, hash: u64) -> CliResult {
     let patience = if global.has_timeout_flag {
         global.timeout
     } else {
@@ -102,7 +160,7 @@ pub(super) fn run(global: &Global, path: &Path) -> CliResult {
                 format!("no member answers: {}; {}", reasons.join("; "), exit::CHECK_ENDPOINTS),
             ));
         } else {
-            return show(global.output, &states);
+            return print_states(global.output, &states);
         }
     }
 }
@@ -128,7 +186,7 @@ fn state_of_member(node: NodeId, statuses: &[NodeStatus], hash: u64) -> State {
     worst.unwrap_or_else(|| State::Unknown("its address is not known".into()))
 }
 
-fn show(output: Output, states: &[(NodeId, State)]) -> CliResult {
+fn print_states(output: Output, states: &[(NodeId, State)]) -> CliResult {
     let is_confirmed = states.iter().all(|(_, state)| *state == State::Same);
     let text = match output {
         Output::Json => {

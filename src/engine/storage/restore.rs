@@ -194,7 +194,7 @@ impl fmt::Display for RestoreError {
             }
             RestoreError::OtherSnapshot(file) => write!(
                 f,
-                "the directory is not empty: {file} is damaged, or comes from another backup or --min-revision; restore \
+                "the directory is not empty: {file} is damaged, or comes from another backup or other flags; restore \
                  into a new directory, or move this file away"
             ),
             RestoreError::File(error) => error.finding().fmt(f),
