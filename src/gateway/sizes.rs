@@ -56,7 +56,7 @@ impl SizesQuery {
 
         if let Err(denied) = context.authorize(Right::ReadRange(&Range::of_prefix(self.prefix.clone()))) {
             context.log_denial(&format!("du: {denied}"));
-            return Err((Code::Forbidden, denied.reason));
+            return Err((denied.code, denied.reason));
         }
         if let Err(Outcome::NotDone { code, detail, .. }) = machine.check_own_state() {
             return Err((code, detail));

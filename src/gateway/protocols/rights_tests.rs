@@ -276,6 +276,18 @@ fn every_request_needs_the_right_to_every_key_that_it_names() {
 }
 
 #[test]
+fn owner_may_do_in_its_prefix_what_a_writer_may() {
+    let users: Users = "owner no-secret own=app/\nwriter no-secret write=app/\nother no-secret own=b/".parse().unwrap();
+    for op in requests() {
+        let [owner, writer, other] = ["owner", "writer", "other"].map(|name| {
+            of_request(&op, &mut |needed| users.judge(&Identity::Certificate(name.into()), needed)).is_ok()
+        });
+        assert_eq!(owner, writer, "{op:?}");
+        assert_eq!(other, writer && !names_keys(&op), "{op:?}");
+    }
+}
+
+#[test]
 fn a_request_for_keys_of_several_prefixes_needs_the_right_to_all_of_them() {
     let users = users();
     let own = KEY;

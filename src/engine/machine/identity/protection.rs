@@ -168,6 +168,15 @@ mod tests {
     }
 
     #[test]
+    fn new_node_needs_no_file_if_the_cluster_keeps_its_users() {
+        let mut member = node(1, USERS, 4);
+        member.info.version = Capability::ClusterConfig.version();
+        let new = node(4, TLS, 0);
+        assert_eq!([refusal(&member, &new), refusal(&new, &member)], [None, None]);
+        assert!(refusal(&member, &node(4, OPEN, 0)).is_some());
+    }
+
+    #[test]
     fn a_less_secure_new_node_takes_no_roster() {
         let found = refusal(&node(4, TLS, 0), &node(1, USERS, 4)).expect("it refuses");
         assert!(found.starts_with("n4 ") && found.contains("--users"), "{found}");
