@@ -2,6 +2,7 @@
 
 use super::bench::{Bench, frames, request};
 use std::sync::Arc;
+use std::time::Duration;
 use synod_engine::connections::Channel;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::Input;
@@ -49,6 +50,11 @@ fn read(bench: &mut Bench, port: Port, user: &str) -> String {
     match port {
         Port::Binary => refusal(bench, id).0.name().into(),
         Port::Redis => bench.text(id).split(' ').next().unwrap().into(),
+        Port::Debug => {
+            // The port repeats a command after a transient error, until its time is over.
+            bench.pass(Duration::from_secs(6));
+            bench.text(id).lines().last().unwrap().split(' ').nth(1).unwrap().into()
+        }
         _ => bench.text(id).split(' ').nth(1).unwrap().into(),
     }
 }
@@ -145,7 +151,7 @@ fn subscription_does_not_pass_to_a_user_without_its_right() {
         let id = bench.connect(Port::Redis, "alice");
         bench.send(id, b"HELLO 3\r\n");
         bench.watch(id, Port::Redis);
-        bench.pass(std::time::Duration::ZERO);
+        bench.pass(Duration::ZERO);
         bench.send(id, format!("AUTH {}\r\n", secret(byte).text()).as_bytes());
         assert!(bench.text(id).ends_with("+OK\r\n"));
         assert_eq!(bench.is_open(id), stays_open);

@@ -91,7 +91,9 @@ impl OneNode {
             let mut node = Node::open(config).unwrap();
             let server = node.server_mut();
             server.elapsed = clock::elapsed;
-            server.read_clock();
+            let now = server.read_clock();
+            // Played peers confirm no leader, and the clock jumps, so the node would hardly ever count as current.
+            server.gateway.set_current_until(Time(u64::MAX), now);
             if is_alone {
                 clock::advance(2 * election_timeout);
             }
