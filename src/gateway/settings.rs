@@ -277,7 +277,7 @@ mod tests {
             ("limit", "shop/:1GiB,cache::1500000,db=0:4MiB"),
             ("count-downtime", "off"),
             ("redis-redeliver", "none"),
-            ("redis-bytes", "5MB"),
+            ("redis-bytes", "5000000"),
             ("redis-keyspace-events", ""),
         ]);
         assert_eq!(get(&settings, "evict"), "cache:,db=2");
