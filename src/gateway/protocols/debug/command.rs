@@ -190,7 +190,7 @@ impl Command {
 const HELP: [(&str, &str); 25] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
-    ("auth SECRET", "names your user, on a node with --users"),
+    ("auth SECRET", "names your user, in a cluster with users"),
     ("status", "role, ballots, slots, queues, faults of this node"),
     ("ready", "whether the node is alive, has a quorum and can write: OK only if all hold"),
     ("du [PREFIX] [START] [N]", "the memory of the folders and keys among N keys (10000) beginning with START"),
