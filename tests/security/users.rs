@@ -113,7 +113,7 @@ fn a_user_whose_secret_cannot_be_printed_is_not_added() {
     let (output, reader) = UnixStream::pair().expect("two sockets");
     output.shutdown(Shutdown::Write).expect("it is connected");
     let mut add = synod(&["user", "add", "shop", "read", "--users"]);
-    add.arg(&file).stdout(OwnedFd::from(output)).run().shows(NOT_DONE, "shop was not added");
+    add.arg(&file).stdout(OwnedFd::from(output)).run().shows(NOT_DONE, "it was not added");
     drop(reader);
     assert!(!user(&file, &["list"]).contains("shop"));
 }
