@@ -170,7 +170,7 @@ fn files_rule_until_the_upgrade_is_finished() {
     admin(&cluster, "put color blue").run().ok();
 
     let with_file = |cluster: &TestCluster, line: &str| admin(cluster, line).arg(&files[0]).run();
-    admin(&cluster, "user remove ann").run().reports(3, "finish-upgrade");
+    admin(&cluster, "user remove ann").run().reports(3, "finish-upgrade").reports(3, "--users FILE");
     admin(&cluster, "settings").run().reports(3, "finish-upgrade");
     admin(&cluster, "settings apply --if-changed evict=db=1").run().reports(0, "were not applied");
     with_file(&cluster, "user apply").reports(3, "finish-upgrade");

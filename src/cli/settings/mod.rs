@@ -20,15 +20,15 @@ use synod_proto::cluster_config::{ClusterConfig, StoredConfig};
 
 const HELP: &str = "\
 Settings (docs/settings.md has the details):
-  evict=PREFIX|db=N,...              keys that the leader may delete to make space; empty for none
-  limit=PREFIX|db=N:SIZE             the memory that these keys may take; SIZE `none` removes the limit
+  evict=PREFIX|db=N,...              keys that the leader may delete to make space, or empty
+  limit=PREFIX|db=N:SIZE             the memory that these keys may take, or `none`
   count-downtime=true|false          whether time without a leader counts towards TTLs
-  redis-redeliver=PREFIX|db=N,...    job queues, whose pops are returned if their replies are lost; or `none`
+  redis-redeliver=PREFIX|db=N,...    lists whose jobs return if a pop's reply is lost, or `none`
   redis-flush=on|off                 whether FLUSHDB and FLUSHALL are allowed
   redis-scripts=on|off               whether Lua scripts and functions are allowed
   redis-steps=STEPS                  the work of one Redis command, transaction or script
   redis-bytes=SIZE                   the size of one Redis command, transaction or script
-  redis-keyspace-events=LETTERS      as notify-keyspace-events of Redis; `default` for every change";
+  redis-keyspace-events=LETTERS      as notify-keyspace-events of Redis, or `default` for all";
 
 /// Show or change the cluster's settings: eviction, limits and Redis rules
 ///

@@ -1,7 +1,7 @@
 //! The changes of `synod user` to the cluster's own users.
 
 use super::change::{Change, Edit, advice_on_reuse};
-use crate::cli::cluster_config::{self, Editor, VoterFlag};
+use crate::cli::cluster_config::{self, Editor, NO_TABLE, VoterFlag};
 use crate::cli::{CliError, CliResult, Exit, Global};
 use synod_client::tls::Who;
 use synod_command::console::print_note;
@@ -36,7 +36,11 @@ pub(super) fn change(
     deliver: impl Fn(&Secret) -> CliResult<()>,
 ) -> CliResult<()> {
     let mut editor = Editor::connect(global, voter)?;
-    let stored = editor.read()?;
+    let stored = editor.read_if_present()?.ok_or_else(|| {
+        CliError::not_done(format!(
+            "not done: {NO_TABLE}. Change that file with --users FILE, and copy it to every node"
+        ))
+    })?;
     let global = &editor.global().clone();
 
     let mut undelivered = change.secret();
