@@ -21,7 +21,7 @@ use summary::{Summary, remainder};
 use synod_command::console::{ProgressLine, print};
 use synod_command::render::field;
 use synod_command::text::escape;
-use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
+use synod_gateway::views::sizes::{KeySize, LimitSize, SizesView, Sum};
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::units::{counted, round_size};
 
@@ -32,8 +32,8 @@ const GROUP_PERCENT_MIN: u64 = 2;
 ///
 /// A folder ends at the next `/` or `:` after PREFIX. Sizes are those that the quota counts, including the overhead of
 /// each key and element. `no TTL` is the share of the size that never expires. A hash counts there with the share of
-/// its fields that have no TTL. One node measures its own copy of the data, and sends no values. This requires the right to
-/// read PREFIX.
+/// its fields that have no TTL. The limits that apply below PREFIX follow, with their usage. One node measures its own
+/// copy of the data, and sends no values. This requires the right to read PREFIX.
 #[derive(Args, Clone, Debug)]
 pub(super) struct DuArgs {
     /// Measure only the keys that begin with this
@@ -99,9 +99,10 @@ fn report(global: &Global, args: &DuArgs, progress: &mut ProgressLine) -> CliRes
         Output::Text => {
             let total = format!("{} in {}", round_size(summary.total.bytes), counted(summary.total.keys, "key"));
             let quota = usage.map(|usage| format!("in the whole store, {}\n", usage.text())).unwrap_or_default();
+            let sums = format!("{total}\n{}{quota}", String::from_iter(summary.limits.iter().map(limit_line)));
             match summary.total.keys {
-                0 => format!("{total}\n{quota}"),
-                _ => format!("{}\n{}\n{total}\n{quota}", folder_table(&summary), key_table(&summary.keys)),
+                0 => sums,
+                _ => format!("{}\n{}\n{sums}", folder_table(&summary), key_table(&summary.keys)),
             }
         }
     })
@@ -144,6 +145,12 @@ fn key_table(keys: &[KeySize]) -> String {
         rows.push(vec![round_size(key.bytes), kind, cell(key.length), ttl, shown(&key.key)]);
     }
     table(&rows)
+}
+
+fn limit_line(limit: &LimitSize) -> String {
+    let share = percent(limit.used_bytes, limit.limit_bytes);
+    let [used, bytes] = [limit.used_bytes, limit.limit_bytes].map(round_size);
+    format!("{} uses {used}, {share} of its limit of {bytes}\n", shown(limit.scope.as_bytes()))
 }
 
 fn percent(part: u64, whole: u64) -> String {

@@ -17,6 +17,7 @@ impl Summary {
         sizes.total = sizes.total.combine(page.total, u64::saturating_add);
         sizes.direct = sizes.direct.combine(page.direct, u64::saturating_add);
         sizes.next = page.next;
+        sizes.limits.extend(page.limits);
 
         append(&mut sizes.folders, page.folders, |one, other| (one == other).then_some(one.len()));
         append(&mut sizes.groups, page.groups, |one, other| group_prefix_bytes(one, other, prefix_bytes));

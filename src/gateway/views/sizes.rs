@@ -42,6 +42,21 @@ pub struct SizesView {
     /// Figures that show whether the history would keep the deletes of this page's keys, with their old strings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<ChangeSum>,
+    /// The limits that count keys below the prefix. Only the first page has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<LimitSize>,
+}
+
+/// A limit of the cluster's settings, and its usage.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LimitSize {
+    /// The prefix or database, as the setting spells it.
+    pub scope: String,
+    /// The memory that its keys take.
+    pub used_bytes: u64,
+    /// The limit.
+    pub limit_bytes: u64,
 }
 
 /// What the history would keep of the changes that delete or replace several keys.

@@ -1,4 +1,4 @@
-//! How much of the usage `--evict` may delete. Each node counts it by its own flag, so it is not replicated state.
+//! How much of the usage evictions may delete. It follows from the keys and the settings, so no snapshot holds it.
 
 use crate::kv::cost::overheads::Overheads;
 use crate::kv::data::stored::Stored;
@@ -22,15 +22,7 @@ impl CacheUsage {
     }
 
     /// Adds or subtracts a key, as `change` does.
-    #[inline(always)]
     pub(super) fn count(&mut self, key: &[u8], stored: &Stored, change: impl Fn(u64, u64) -> u64) {
-        if !self.prefixes.is_empty() {
-            self.count_if_covered(key, stored, change);
-        }
-    }
-
-    #[inline(never)]
-    fn count_if_covered(&mut self, key: &[u8], stored: &Stored, change: impl Fn(u64, u64) -> u64) {
         if !self.prefixes.iter().any(|prefix| key.starts_with(prefix)) {
             return;
         }

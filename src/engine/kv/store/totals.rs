@@ -1,7 +1,7 @@
 //! The sums over all keys of the map and the index of hashes with TTLs, which each change keeps up to date.
 
-use super::cache_usage::CacheUsage;
 use super::databases::{self, KeyCount, KeyCounts};
+use super::scopes::ScopeUsage;
 use crate::kv::collection::field_ttls::FieldTtls;
 use crate::kv::cost::overheads::missing_elements;
 use crate::kv::data::stored::Stored;
@@ -21,7 +21,7 @@ pub(super) struct Totals {
     pub(super) content: u64,
     /// Only these leave out the flushed keys.
     pub(super) databases: KeyCounts,
-    pub(super) cache: CacheUsage,
+    pub(super) scopes: ScopeUsage,
     /// The hashes with TTLs, by the earliest deadline of their fields.
     pub(super) expiring_hashes: BTreeSet<(LogTime, Key)>,
     /// The fields with a TTL in those hashes.
@@ -60,7 +60,7 @@ impl Totals {
         self.elements += elements;
 
         self.content = self.content.wrapping_add(stored.digest());
-        self.cache.count(key, stored, u64::wrapping_add);
+        self.scopes.count(key, stored, u64::wrapping_add);
     }
 
     #[inline(always)]
@@ -77,7 +77,7 @@ impl Totals {
         self.elements -= elements;
 
         self.content = self.content.wrapping_sub(stored.digest());
-        self.cache.count(key, stored, u64::wrapping_sub);
+        self.scopes.count(key, stored, u64::wrapping_sub);
     }
 
     #[cold]

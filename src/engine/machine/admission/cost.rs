@@ -18,13 +18,14 @@
 //! | only the last 64 KiB of the log | votes: ACCEPT and CHOSEN are dropped. Reads, promises and barriers still work |
 
 use super::capacity::DiskLimits;
+use super::limits::{self, OpenGrowth};
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
-use crate::kv::{Action, Command, Held, Op, UnitMemory, WriteCost, lock};
+use crate::kv::{Action, Command, Held, LimitGrowth, Op, UnitMemory, WriteCost, lock};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::machine::refusals::{not_done, refuse, refuse_for};
 use crate::program::{Allowance, Stop};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use synod_paxos::Replica;
 use synod_proto::kv::Subject;
 use synod_proto::wire::body::BODY_BYTES_MAX;
@@ -37,6 +38,7 @@ pub(in crate::machine) struct Admission<'a> {
     pub(in crate::machine) quota: QuotaCheck<'a>,
     /// Counts the refusals of `quota`. Those of programs show nowhere else, because they are part of a reply.
     pub(in crate::machine) quota_refusals: &'a Cell<u64>,
+    pub(in crate::machine) open_growth: &'a RefCell<OpenGrowth>,
     pub(in crate::machine) relief: Relief,
     pub(in crate::machine) reply_room: ReplyRoom,
     /// The memory that a native write may use. A program is not checked against it, but is stopped while it runs.
@@ -74,11 +76,11 @@ pub(in crate::machine) struct Disks<'a> {
 #[derive(Clone, Debug)]
 pub(in crate::machine) enum Shortage {
     Disk,
-    /// The quota is full. Holds the message for the client.
+    /// The quota or a limit is full. Holds the message for the client.
     Quota(String),
     /// The quota is full, but the write waits for evictions. Holds the bytes that it may add.
     Eviction(u64),
-    /// The quota or a disk is full, but flushed keys are about to leave it. The client repeats the write.
+    /// The quota, a limit or a disk is full, but flushed keys are about to leave it. The client repeats the write.
     FlushedKeys,
     /// The space for cached replies is full. Holds the refusal for the client.
     Replies(Outcome),
@@ -87,7 +89,44 @@ pub(in crate::machine) enum Shortage {
 impl Admission<'_> {
     /// Decides whether `command` may take `cost`. `before`: the cost of the writes that are not applied, without the log bytes
     /// of the open entries, which [`Disks`] counts.
+    #[inline]
     pub(in crate::machine) fn check(
+        &self,
+        command: &Command,
+        cost: WriteCost,
+        allowance: Allowance,
+        before: WriteCost,
+    ) -> Result<(), Shortage> {
+        self.check_growing(command, cost, allowance, before, || limits::growth_of(&command.op, self.quota.state))
+    }
+
+    /// [`Admission::check`] for a write or unit whose `growth` below the limits is measured by the caller. If it passes, that
+    /// growth counts against later writes.
+    #[inline]
+    pub(in crate::machine) fn check_growing(
+        &self,
+        command: &Command,
+        cost: WriteCost,
+        allowance: Allowance,
+        before: WriteCost,
+        growth: impl FnOnce() -> (LimitGrowth, Allowance),
+    ) -> Result<(), Shortage> {
+        let state = self.quota.state;
+        // A repeated write is exempt from the limits, as from the quota.
+        if state.limits().is_empty() || state.keeps_no_reply_for(command) {
+            return self.check_store(command, cost, allowance, before);
+        }
+
+        // The limits come first, so that nothing is evicted for a write that they refuse.
+        let (growth, limit_allowance) = growth();
+        self.open_growth.borrow().check(state, &growth, limit_allowance)?;
+        self.check_store(command, cost, allowance, before)?;
+        self.open_growth.borrow_mut().add(&growth);
+        Ok(())
+    }
+
+    /// Checks what all writes share: the disks, the quota, and the space for cached replies.
+    fn check_store(
         &self,
         command: &Command,
         cost: WriteCost,

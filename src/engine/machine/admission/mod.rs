@@ -16,9 +16,10 @@
 //! | | it is a program, and there are too many client records | `places` |
 //! | | it needs the slow queue, which has no place or no time for it | `queues`, `delays` |
 //! | | a voter cannot spare the memory to apply it | `memory`, `capacity` |
+//! | | it would grow a prefix beyond its limit | `limits` |
 //! | | the disks, the quota or the space for its reply cannot take its cost | `cost`, `quota`, `reply_room` |
 //!
-//! With `--evict`, a write that exceeds the quota first waits for space (`machine::eviction`).
+//! With a cache, a write that exceeds the quota first waits for space (`machine::eviction`).
 //! A write that arrives in parts meets `memory` and `queues` with its first part. A program is stopped while it runs
 //! (`kv::programs::room`). `chosen` has the messages for writes that the state machine refuses after they were chosen.
 //! Reads, watches and changes of members meet only `validity`, `availability`, `queues`, `delays` and `places`.
@@ -35,6 +36,7 @@ pub(super) mod capacity;
 mod chosen;
 pub(super) mod cost;
 pub(super) mod delays;
+pub(super) mod limits;
 pub(super) mod memory;
 pub(super) mod places;
 pub(super) mod queues;

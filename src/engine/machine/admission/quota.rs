@@ -99,12 +99,7 @@ impl QuotaCheck<'_> {
         let node = self.limit.1;
         let used = pending + self.used_bytes();
 
-        let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
-        let reserve = match allowance {
-            Allowance::Quota | Allowance::DiskReserve | Allowance::Move => 0,
-            Allowance::HalfReserve | Allowance::FirstTtl => reserve / 2,
-            Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => reserve,
-        };
+        let reserve = reserve_bytes(limit, allowance);
         if used + growth <= limit.saturating_add(reserve) {
             return Ok(());
         }
@@ -126,5 +121,16 @@ impl QuotaCheck<'_> {
         Err(format!(
             "memory quota of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}"
         ))
+    }
+}
+
+/// How far a write with this allowance may go beyond a quota or a limit of `limit` bytes.
+#[inline]
+pub(super) fn reserve_bytes(limit: u64, allowance: Allowance) -> u64 {
+    let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
+    match allowance {
+        Allowance::Quota | Allowance::DiskReserve | Allowance::Move => 0,
+        Allowance::HalfReserve | Allowance::FirstTtl => reserve / 2,
+        Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => reserve,
     }
 }

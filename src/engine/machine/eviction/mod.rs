@@ -1,18 +1,18 @@
-//! `--evict`: near the quota or the limit of its disk, a leader deletes keys that an operator has marked as a cache.
+//! The setting `evict`: near the quota or the limit of its disk, a leader deletes keys that an operator has marked as a cache.
 //!
-//! An eviction is an entry with one ordinary transaction of deletes. So followers need neither the flag nor a build that
-//! knows it. Invariants:
-//! * `evicts-only-the-cache`: An eviction names only keys below its leader's prefixes, and none that has a lease at the
+//! An eviction is an entry with one ordinary transaction of deletes. Until the cluster has a table of settings, each
+//! node takes the prefixes from its own flag. Invariants:
+//! * `evicts-only-the-cache`: An eviction names only keys below the prefixes in force, and none that has a lease at the
 //!   eviction's place in the log. After its barrier, a leader knows all entries that can take effect before that place.
 //! * `cache-yields-first`: A write that does not fit the quota waits for evictions. It gets `no_space` only if it
 //!   would not fit beside an empty cache, and then nothing is evicted for it.
 //! * `cache-fits-the-disk`: The cache also yields near the limit of the leader's disk, unless a quorum has the space for one
 //!   more snapshot. No write waits for that, because deleted keys leave the disk only with later snapshots.
 //!
-//! Nodes cannot evict while they apply, as they do for TTLs, because their flags and quotas may differ. A tool outside
+//! Nodes cannot evict while they apply, as they do for TTLs, because their quotas may differ. A tool outside
 //! the node would not do either: only the leader can make writes wait until there is space.
 //!
-//! Not here: which keys go (`victims`), the flag's values (`prefix`), and when a leader may propose (`batcher`).
+//! Not here: which keys go (`victims`), the setting's values (`prefix`), and when a leader may propose (`batcher`).
 
 mod prefix;
 mod victims;
@@ -98,7 +98,7 @@ impl Evictor {
         }
     }
 
-    /// The values of `--evict` in order, without those that another one covers. Mistakes are listed, but cover no key.
+    /// The values of `evict` in order, without those that another one covers. Mistakes are listed, but cover no key.
     pub fn prefixes(&self) -> &[CachePrefix] {
         &self.cache.prefixes
     }
@@ -108,12 +108,23 @@ impl Evictor {
         self.evicted_keys
     }
 
+    /// Changes the cache. No batch of this node may be open.
     pub(super) fn set_prefixes(&mut self, mut prefixes: Vec<CachePrefix>, state: &mut State) {
         prefixes.sort();
         prefixes.dedup_by(|longer, shorter| shorter.covers(longer.as_bytes()));
         let valid = prefixes.iter().filter(|prefix| prefix.mistake().is_none());
         state.set_cache(valid.map(|prefix| prefix.as_bytes().to_vec()).collect());
+        if prefixes == self.cache.prefixes {
+            return;
+        }
+
+        // What was decided for the old cache must not hold up or refuse a write. Without a cache, no `refresh` follows.
         self.cache.prefixes = prefixes;
+        self.ballot = Ballot::ZERO;
+        self.open.clear();
+        self.awaited_bytes = None;
+        self.is_exhausted = false;
+        self.relief = Relief::Off;
     }
 
     pub(crate) fn is_on(&self) -> bool {

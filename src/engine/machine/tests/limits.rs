@@ -1,0 +1,198 @@
+//! What a limit counts, and which writes it refuses.
+
+use super::cluster::NEWEST;
+use super::eviction::{SOON, Store, txn};
+use super::programs::{answer, hold_votes, program, reply};
+use crate::kv::testing::put_of;
+use crate::kv::{Action, Op, Overheads, Txn};
+use std::time::Duration;
+use synod_proto::cluster_config::{Limit, Scope};
+use synod_proto::wire::{Code, Outcome};
+
+/// Ten keys of [`Store::fill`] fit this limit, and eleven do not.
+const LIMIT: u64 = 100_000;
+
+fn prefix(text: &'static str) -> Scope {
+    Scope::Prefix(text.into())
+}
+
+fn del(key: &'static str) -> Op {
+    Op::Del { key: key.into(), want_previous: false }
+}
+
+impl Store {
+    /// A cluster in which `shop/` has reached its limit.
+    fn with_full_shop() -> Store {
+        let mut store = Store::start(NEWEST);
+        store.limit([(prefix("shop/"), LIMIT)]);
+        store.fill("shop/", 10);
+        store
+    }
+
+    fn limit<const N: usize>(&mut self, limits: [(Scope, u64); N]) {
+        let limits = limits.map(|(scope, bytes)| Limit { scope, bytes });
+        self.cluster.machine_mut(self.leader).state.set_limits(&limits);
+    }
+
+    fn run(&mut self, text: &str) -> String {
+        let request = self.cluster.write(self.leader, program(text));
+        self.cluster.run(SOON);
+        reply(&self.cluster, request)
+    }
+
+    /// The message that refuses `op`.
+    fn refusal(&mut self, op: Op) -> String {
+        let request = self.cluster.write(self.leader, op);
+        self.cluster.run(SOON);
+        match &self.cluster.reply(request).unwrap().outcome {
+            Outcome::NotDone { code: Code::NoSpace, detail, .. } => detail.clone(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn assert_counts_match(&self) {
+        for limited in self.state().limits() {
+            let keys = self.state().stored_from(b"").filter(|(key, _)| limited.covers(key));
+            let sum: u64 = keys.map(|(_, stored)| stored.usage(Overheads::NEWEST)).sum();
+            assert_eq!(limited.used_bytes, sum, "{limited:?}");
+        }
+    }
+}
+
+#[test]
+fn full_prefix_refuses_growth() {
+    let mut store = Store::with_full_shop();
+    let value = || vec![0; 5_000];
+    let otherwise = Txn { otherwise: vec![Action::put("shop/new", value())], ..Txn::of(Action::put("other", "v")) };
+    for op in [
+        put_of("shop/new", value()),
+        put_of("shop/000", vec![0; 15_000]),
+        txn([Action::put("other", "v"), Action::put("shop/new", value())]),
+        txn([Action::Append { key: "shop/000".into(), suffix: value().into() }]),
+        txn([Action::SetRange { key: "shop/000".into(), offset: 15_000, part: "x".into() }]),
+        Op::Txn(Box::new(otherwise)),
+    ] {
+        assert!(store.refusal(op).starts_with("limit of shop/: "));
+    }
+    assert!(store.run("fill shop/new 5000").starts_with("limit of shop/: "));
+    assert_eq!((store.count("shop/"), store.count("other")), (10, 0));
+}
+
+#[test]
+fn other_prefixes_notice_nothing() {
+    let mut store = Store::with_full_shop();
+    store.fill("shop", 11);
+    let replies = store.run("fill before 5000;fill shop/new 5000;fill shop0 5000");
+    assert!(replies.starts_with(";limit of shop/") && replies.ends_with("`;;"), "{replies}");
+    assert_eq!(store.cluster.machine(store.leader).quota_refusals(), 0);
+}
+
+#[test]
+fn writes_that_do_not_grow_pass_an_exceeded_limit() {
+    let mut store = Store::with_full_shop();
+    store.limit([(prefix("shop/"), LIMIT / 2)]);
+    for op in [
+        put_of("shop/000", vec![1; 9_800]),
+        txn([Action::Del { key: "shop/001".into() }, Action::put("shop/new", vec![0; 9_000])]),
+        del("shop/002"),
+    ] {
+        assert_eq!(store.write(op), Ok(()));
+    }
+    assert!(!store.run("fill shop/003 10;take shop/004 0").contains("limit"));
+    store.assert_counts_match();
+}
+
+#[test]
+fn first_ttl_uses_the_reserve() {
+    let mut store = Store::with_full_shop();
+    store.limit([(prefix("shop/"), store.state().limits()[0].used_bytes)]);
+    let ttl = crate::kv::Ttl::After(60_000);
+    assert_eq!(store.write(txn([Action::Expire { key: "shop/000".into(), ttl }])), Ok(()));
+    assert!(!store.run("expire shop/001 60000").contains("limit"));
+    assert_eq!(store.state().expiring_keys(), 2);
+}
+
+#[test]
+fn shrinking_elsewhere_buys_no_space() {
+    let mut store = Store::with_full_shop();
+    store.fill("other", 1);
+    let moved = txn([Action::Del { key: "other000".into() }, Action::put("shop/new", vec![0; 5_000])]);
+    assert!(store.refusal(moved).starts_with("limit of shop/"));
+}
+
+#[test]
+fn open_writes_count() {
+    let mut store = Store::start(NEWEST);
+    store.limit([(prefix("shop/"), LIMIT)]);
+    hold_votes(&mut store.cluster);
+    let mut requests = Vec::new();
+    for key in 0..10 {
+        requests.push(store.cluster.write(store.leader, put_of(format!("shop/n{key}"), vec![0; 9_800])));
+        requests.push(store.cluster.write(store.leader, program(&format!("fill shop/p{key} 9800"))));
+        store.cluster.run(Duration::from_millis(1));
+    }
+    store.cluster.release();
+    store.cluster.run(20 * SOON);
+    assert_eq!(store.count("shop/"), 10);
+    assert_eq!(answer(&store.cluster, requests[18]).map(drop), Err(Code::NoSpace));
+
+    // They no longer count once they are applied.
+    store.write(del("shop/n0")).unwrap();
+    store.fill("shop/", 1);
+}
+
+#[test]
+fn nested_limits_both_apply() {
+    let mut store = Store::start(NEWEST);
+    store.limit([(Scope::Database(0), 2 * LIMIT), (prefix("a/b/"), LIMIT), (Scope::Database(1), LIMIT)]);
+    for name in ["a/b/", "a/", "__db1__:"] {
+        store.fill(name, 10);
+    }
+    for (key, scope) in [("a/b/c", "a/b/"), ("z", "db=0"), ("__db1__:z", "db=1")] {
+        assert!(store.refusal(put_of(key, vec![0; 5_000])).starts_with(&format!("limit of {scope}: ")));
+    }
+    store.fill("__db2__:", 11);
+    store.assert_counts_match();
+}
+
+#[test]
+fn new_limit_counts_the_keys_that_exist() {
+    let mut store = Store::with_full_shop();
+    store.run("add shop/a/list x;add shop/a/list y;field shop/hash 60000;fill team/k 10;expire team/k 50");
+    store.limit([(prefix("shop/"), 1), (prefix("shop/a/"), 1), (prefix("team/"), 1), (Scope::Database(0), 1)]);
+    assert!(store.state().limits().iter().all(|limited| limited.used_bytes > 0));
+    store.assert_counts_match();
+
+    store.cluster.run(Duration::from_millis(500));
+    store.run("pop shop/a/list");
+    assert_eq!(store.count("team/"), 0);
+    store.assert_counts_match();
+
+    store.limit([]);
+    store.fill("shop/more", 1);
+}
+
+#[test]
+fn refused_write_evicts_nothing() {
+    let mut store = Store::with_full_shop();
+    store.fill("cache:", 60);
+    assert!(store.refusal(put_of("shop/large", vec![0; 500_000])).starts_with("limit of shop/"));
+    assert_eq!(store.count("cache:"), 60);
+}
+
+#[test]
+fn ending_evictions_frees_a_waiting_write() {
+    let mut store = Store::start(NEWEST);
+    hold_votes(&mut store.cluster);
+    let write = |key| store.cluster.write(store.leader, put_of(format!("cache:{key}"), vec![0; 50_000]));
+    let requests = Vec::from_iter((0..30).map(write));
+    store.cluster.run(SOON);
+    let machine = store.cluster.machine_mut(store.leader);
+    assert!(machine.evictor().holds_writes());
+
+    machine.clients.writes.evictor.set_prefixes(Vec::new(), &mut machine.state);
+    store.cluster.release();
+    store.cluster.run(20 * SOON);
+    assert_eq!(answer(&store.cluster, requests[29]).map(drop), Err(Code::NoSpace));
+    assert_eq!(store.cluster.machine(store.leader).evictor().evicted_keys(), 0);
+}
