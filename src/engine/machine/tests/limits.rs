@@ -1,13 +1,14 @@
 //! What a limit counts, and which writes it refuses.
 
+use super::chains::record_pauses;
 use super::cluster::NEWEST;
 use super::eviction::{SOON, Store, txn};
 use super::programs::{answer, hold_votes, program, reply};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, Overheads, Txn};
 use std::time::Duration;
-use synod_proto::cluster_config::{Limit, Scope};
-use synod_proto::wire::{Code, Outcome};
+use synod_proto::cluster_config::{ConfigRequest, Limit, Replacement, Scope};
+use synod_proto::wire::{Code, Outcome, RequestOp};
 
 /// Ten keys of [`Store::fill`] fit this limit, and eleven do not.
 const LIMIT: u64 = 100_000;
@@ -170,6 +171,29 @@ fn new_limit_counts_the_keys_that_exist() {
 
     store.limit([]);
     store.fill("shop/more", 1);
+}
+
+#[test]
+fn only_a_new_limit_needs_a_pause() {
+    let mut store = Store::start(NEWEST);
+    store.fill("shop/", 1);
+    // One key then counts as a million.
+    store.cluster.machine_mut(store.leader).change_limits(|settings| settings.byte_scale = 1_000_000);
+    let pauses = record_pauses(&mut store.cluster);
+
+    for (bytes, is_new) in [(LIMIT, true), (2 * LIMIT, false)] {
+        let stored = store.state().cluster_config().unwrap();
+        let mut config = stored.config.clone();
+        config.settings.limits = vec![Limit { scope: prefix("shop/"), bytes }];
+        let replacement = Some(Replacement { slot: stored.slot, config: config.into() });
+        let request = ConfigRequest { as_voter: false, voter: None, replacement };
+        store.cluster.request(store.leader, RequestOp::ClusterConfig(request.into()));
+        store.cluster.run(20 * SOON);
+
+        assert_eq!(pauses.take().contains_key(&store.leader), is_new);
+        assert_eq!(store.state().limits()[0].limit.bytes, bytes);
+        store.assert_counts_match();
+    }
 }
 
 #[test]
