@@ -158,7 +158,9 @@ fn nested_limits_both_apply() {
 
 #[test]
 fn new_limit_counts_the_keys_that_exist() {
-    let mut store = Store::with_full_shop();
+    let mut store = Store::start(NEWEST);
+    store.limit([(prefix("shop/"), LIMIT)]);
+    store.fill("shop/", 2);
     store.run("add shop/a/list x;add shop/a/list y;field shop/hash 60000;fill team/k 10;expire team/k 50");
     store.limit([(prefix("shop/"), 1), (prefix("shop/a/"), 1), (prefix("team/"), 1), (Scope::Database(0), 1)]);
     assert!(store.state().limits().iter().all(|limited| limited.used_bytes > 0));
