@@ -96,7 +96,7 @@ pub struct Config {
     pub http_hosts: Vec<String>,
     /// `None`: the node speaks no TLS.
     pub tls: Option<TlsConfig>,
-    /// `None`: authorization is off.
+    /// The users file. `None`: the node has none, which says nothing about the users in the cluster's table.
     pub users: Option<PathBuf>,
     /// `--initial users`: that file is not compared with the cluster's table.
     pub is_users_file_initial: bool,
@@ -208,7 +208,7 @@ impl Config {
         }
     }
 
-    /// What connections must present.
+    /// What connections must present by the flags alone. `Gateway::security` also follows the cluster's users.
     pub fn security(&self) -> Security {
         match self.tls.as_ref().map(|tls| tls.mode) {
             None => Security::Off,
@@ -227,7 +227,7 @@ impl Config {
         }
     }
 
-    /// Whether the node has users. They need TLS, so turning that off turns them off too.
+    /// Whether the node has a users file. Users need TLS, so turning that off turns them off too.
     pub fn users_protection(&self) -> Protection {
         if self.users.is_some() {
             Protection::On
@@ -266,6 +266,7 @@ impl Config {
             quota: self.quota,
             history_bytes: self.history_bytes,
             founding: self.founding.values.clone(),
+            has_users_file: self.users.is_some(),
             progress_every: self.heartbeat,
             addresses: (self.members.iter()).map(|member| (member.node, member.address.clone())).collect(),
             fast_sync: self.fast_sync.unwrap_or(defaults.fast_sync),

@@ -63,8 +63,16 @@ pub trait Front: Any + Debug {
     /// The next connection that must be closed now.
     fn take_killed(&mut self) -> Option<u64>;
 
-    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port.
-    fn answer_peer(&mut self, shared: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes>;
+    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port. `is_outdated`: older users
+    /// than this node's have admitted it, so it must not act for a user.
+    fn answer_peer(
+        &mut self,
+        shared: &Shared,
+        clients: &Table,
+        line: &[u8],
+        is_outdated: bool,
+        now: Time,
+    ) -> Option<Bytes>;
 
     /// This front's totals for the metrics.
     fn counts(&self) -> &Counts;
@@ -84,8 +92,6 @@ pub enum Event<'a> {
     Settings(&'a ClusterSettings),
     /// A port listens on this address.
     Listening(Port, SocketAddr),
-    /// Another users file is in force.
-    UsersChanged,
     /// A connection to this port was refused at the limit.
     Refused(Port),
     /// A poll has ended, so the machine may have taken a turn since the sessions last looked at it.
