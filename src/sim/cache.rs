@@ -1,7 +1,7 @@
-//! Runs in which the nodes have `--evict` and a small quota, while a cache gets many times that quota.
+//! Runs in which the nodes have a cache and a small quota, while a cache gets many times that quota.
 //!
-//! The cache includes the keys of `leases`, so evictions race with attachments, programs and loads. Some nodes have a
-//! narrower prefix, and older builds have none. `checks::evictions` verifies each eviction.
+//! The cache includes the keys of `leases`, so evictions race with attachments, programs and loads. Older builds have no
+//! cache, and the administrator changes its prefix. `checks::evictions` verifies each eviction.
 
 use super::clients::leases;
 use super::cluster::Cluster;
@@ -9,6 +9,7 @@ use super::faults::Fault;
 use super::options::{OpId, Options};
 use super::prng::{Prng, Stream};
 use super::report::Violation;
+use fastrand::Rng;
 use synod_engine::machine::Quota;
 
 /// Of the runs with leases, one in this number evicts.
@@ -23,7 +24,7 @@ pub fn is_drawn(options: &Options) -> bool {
     drawn && options.has_leases() && options.faults.has(Fault::SmallQuota) && options.keeps_all_rules()
 }
 
-/// Gives the nodes their flags, before they start. The liveness phase takes them away.
+/// Gives the nodes their flags, before they start. The first table takes its cache from them.
 pub(super) fn begin(cluster: &mut Cluster) {
     if !is_drawn(&cluster.options) {
         return;
@@ -33,12 +34,21 @@ pub(super) fn begin(cluster: &mut Cluster) {
     let mix = &cluster.clients[0].mix;
     let bytes = mix.keys * mix.padding as u64 / 2 + rng.u64(12_000..40_000);
 
+    let prefix = draw_prefix(&mut rng);
     for node in &mut cluster.nodes {
-        let prefix = if rng.u8(0..4) == 0 { own_prefix() } else { leases::prefix() };
         node.evict = vec![prefix.parse().expect("it covers no lock")];
         node.set_quota(Quota { bytes, is_explicit: false });
-        cluster.shared.checks.borrow_mut().evictions.allow(node.id, prefix);
+        cluster.shared.checks.borrow_mut().evictions.allow(node.id, prefix.clone());
     }
+}
+
+/// Another value for the setting `evict`.
+pub(super) fn draw_setting(rng: &mut Rng) -> Vec<String> {
+    if rng.u8(0..6) == 0 { Vec::new() } else { vec![draw_prefix(rng)] }
+}
+
+fn draw_prefix(rng: &mut Rng) -> String {
+    if rng.u8(0..4) == 0 { own_prefix() } else { leases::prefix() }
 }
 
 /// Beside operation `id`, an application writes one key of the cache, and reads another.

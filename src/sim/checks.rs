@@ -22,6 +22,7 @@
 //! | `costs` | what each entry takes against what its leader has admitted |
 //! | `quota` | the data against the memory quota |
 //! | `evictions` | the writes that no client has sent |
+//! | `tables`, `permissions` | entries and nodes against the settings and the users of their slot |
 //! | `reply_room` | the cached replies against the size of the cache, and each user's against its share |
 //! | `salvage` | the result of a salvage against what was acknowledged |
 //! | `upgrades` | the change to another version of the protocol |
@@ -54,6 +55,7 @@ mod messages;
 mod node_state;
 mod old_copies;
 mod outcomes;
+mod permissions;
 mod programs;
 mod quota;
 mod read_leases;
@@ -61,6 +63,7 @@ mod reads;
 mod replies;
 mod reply_room;
 mod salvage;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -72,6 +75,7 @@ mod write_names;
 pub(super) use expected::Contents;
 pub(super) use old_copies::Image;
 pub(super) use outcomes::name_of;
+pub(super) use permissions::{Conduct, Deed};
 pub(super) use quota::KnownQuotas;
 pub(super) use read_leases::check_read_leases;
 pub(super) use replies::ExpectedReply;
@@ -141,6 +145,7 @@ pub(super) struct Checks {
     builds: Builds,
     quota: QuotaCheck,
     pub evictions: evictions::Evictions,
+    pub tables: tables::Tables,
     pub reply_room: ReplyRoomCheck,
     costs: Costs,
     elections: Elections,
@@ -329,6 +334,7 @@ impl Checks {
             builds: Builds::new(nodes),
             quota: QuotaCheck::default(),
             evictions: evictions::Evictions::default(),
+            tables: tables::Tables::default(),
             reply_room: ReplyRoomCheck::new(),
             costs: Costs::default(),
             elections: Elections::new(nodes),
@@ -436,6 +442,7 @@ impl Checks {
         counts.marks("ended collections read", self.ended_collections_read);
         counts.marks("keys expired", self.reference.expired_keys());
         self.evictions.count(counts);
+        *counts += &self.tables.counts;
 
         let leases = &self.expected.lease_events;
         counts.marks("loads continued", self.expected.continued_loads);

@@ -8,7 +8,7 @@
 //! | `leases`, `loads` | operations on leases, and imports of lists |
 //! | `large_strings` | edits of a string in pages |
 //! | `redis_clients`, `http_clients` | clients of the Redis port, and of the HTTP API |
-//! | `users` | clients as users whose rights change |
+//! | `users` | clients as users, and what each may do |
 
 mod caller;
 pub mod client;

@@ -9,9 +9,9 @@ pub(super) mod connections;
 mod node_events;
 pub(super) mod setup;
 
+use super::administrator::Administrator;
 use super::checks::Checks;
 use super::clients::client::SimClient;
-use super::clients::users::ChangingUsers;
 use super::faults::gap::Gap;
 use super::faults::{Fault, FaultSet};
 use super::network::{Connection, Host, Network};
@@ -53,8 +53,8 @@ pub(super) struct Cluster {
     pub down_us: u64,
     /// Set once faults have ended.
     pub liveness_phase: Option<LivenessPhase>,
-    /// `None`: nodes have no users file, and every client may do everything.
-    pub users: Option<ChangingUsers>,
+    /// `None`: the users and settings do not change while faults last.
+    pub administrator: Option<Administrator>,
     /// Draws the operator's requests, and the addresses that they make stale. `None`: the members never change.
     pub operator_rng: Option<Rng>,
     /// Whether `synod init` founds the cluster. Otherwise `--cluster` does.
@@ -102,7 +102,7 @@ impl Cluster {
             shared: Shared::new(checks, transcript),
             down_us,
             liveness_phase: None,
-            users: None,
+            administrator: None,
             operator_rng: None,
             is_founded_by_init: false,
         }

@@ -33,14 +33,14 @@
 //! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data, and how often it does |
 //! | `clients` | the clients of all ports, and the operations that they draw |
 //! | [`redis`] | what Redis clients send, and the checker of their replies; torture uses them, too |
-//! | `operator` | changes of members and leaders |
+//! | `operator`, `administrator` | changes of members and leaders, and of users and settings |
 //! | `faults` | the kinds of faults, their schedule and their effects |
 //! | `ending` | the last phases of a run: faults end, and every request must be served |
 //! | `service` | one of them: a healthy cluster meets refusals and scaled-down limits, and must serve ordinary requests |
 //! | `checks` | what must hold after each step |
 //! | `shared` | the checker, counters and transcript that all parts write to |
 //! | [`report`] | the result of a run, and its story as text or as a diagram |
-//! | [`cache`], `joining` | runs with `--evict`, and with `--join` and one `synod init` |
+//! | [`cache`], `joining` | runs with a cache, and with `--join` and one `synod init` |
 //! | [`salvage`] | runs whose disks are salvaged at random moments |
 //! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
 //! | [`scenario`] | a cluster whose faults a test chooses |
@@ -67,6 +67,7 @@
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
+mod administrator;
 pub mod cache;
 mod checks;
 mod clients;

@@ -78,6 +78,8 @@ pub(super) struct SimNode {
     pub evict: Vec<CachePrefix>,
     /// Its `--redis-redeliver`.
     pub queues: Vec<QueuePrefix>,
+    /// The text of its users file, if it has one.
+    pub users_file: Option<String>,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
@@ -185,6 +187,7 @@ impl SimNode {
             redis_timeout: synod_redis_front::session::TIMEOUT,
             evict: Vec::new(),
             queues: Vec::new(),
+            users_file: None,
             process: None,
             has_power: true,
             is_full: false,
@@ -301,6 +304,7 @@ impl SimNode {
             byte_scale: self.byte_scale,
             has_early_heartbeats: self.has_early_heartbeats,
             has_safeguards: self.has_safeguards,
+            has_users_file: self.users_file.is_some(),
             ..self.settings.clone()
         };
         if self.has_newest_build() {
@@ -395,6 +399,11 @@ impl SimNode {
         process.turn.set_executor(process.env.executor());
         let founding = process.turn.machine().settings().founding.clone();
         process.env.gateway().configure(|config| config.founding.values = founding);
+        process.env.gateway().set_rules(self.settings.rules);
+        if let Some(text) = &self.users_file {
+            let file = text.parse().expect("each line has a name, no secret and a right");
+            process.env.gateway().set_users_file(file, clock.at(now));
+        }
 
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);

@@ -69,10 +69,8 @@ pub enum Event {
     Operator,
     /// A fault follows the proposal of a configuration, by its number among all faults.
     FaultInChange(u32),
-    /// The users file changes.
-    UsersChange,
-    /// A node takes the changed users file.
-    TakeUsers(usize),
+    /// The administrator takes its next step.
+    Administrator,
     /// A late copy of a client's write arrives at a node.
     LateCopy { node: usize, bytes: Bytes },
 }

@@ -6,16 +6,15 @@
 //!
 //! Not here: the end of a run (`ending`).
 
+use super::administrator::{self, Administrator};
 use super::clients::client::SimClient;
 use super::clients::library;
-use super::clients::users::ChangingUsers;
 use super::clients::{self, Clients};
 use super::cluster::Cluster;
 use super::ending::liveness;
 use super::faults::disk_loss;
 use super::faults::nemesis::{self, Nemesis};
 use super::joining::InitCommand;
-use super::network::Host;
 use super::operator::{self, Operator};
 use super::options::Options;
 use super::prng::Prng;
@@ -58,10 +57,7 @@ impl World {
 
         world.clients.begin(cluster, kinds);
         super::cache::begin(cluster);
-        cluster.users = ChangingUsers::draw(options, cluster.clients.len(), cluster.prng);
-        if cluster.users.is_some() {
-            cluster.queue.push(cluster.now, Event::UsersChange);
-        }
+        Administrator::begin(cluster, &mut world.clients);
 
         world.operator = Operator::begin(cluster);
         world.init = InitCommand::begin(cluster);
@@ -175,20 +171,10 @@ impl World {
                     init.step(cluster)?;
                 }
             }
-            Event::UsersChange => change_users(cluster, clients),
-            Event::TakeUsers(node) => cluster.take_users(node)?,
+            Event::Administrator => administrator::step(cluster, clients)?,
         }
 
         clients.deliver(cluster, told)
-    }
-}
-
-/// The users file changes, unless the faults have ended.
-fn change_users(cluster: &mut Cluster, clients: &Clients) {
-    if let (Some(users), None) = (&mut cluster.users, &cluster.liveness_phase) {
-        let runs_scripts = |client| clients.redis.contains(client);
-        let (client, permission) = users.change(cluster.now, cluster.nodes.len(), runs_scripts, &mut cluster.queue);
-        cluster.log_at(Host::Client(client), || format!("has the permission {permission:?} from now on"));
     }
 }
 
@@ -217,8 +203,7 @@ fn text_of(event: &Event) -> (u64, u64) {
         Event::Operator => (22, 0),
         Event::Init => (24, 0),
         Event::FaultInChange(number) => (23, (*number).into()),
-        Event::UsersChange => (19, 0),
-        Event::TakeUsers(node) => (20, *node as u64),
+        Event::Administrator => (19, 0),
         Event::RedisTimer(client) => (21, *client as u64),
         Event::HttpTimer(client) => (30, *client as u64),
         Event::LateCopy { node, bytes } => (16, (*node as u64) << 32 | crc(bytes)),

@@ -1,4 +1,4 @@
-//! `evicts-only-the-cache`: a write that no client has sent only deletes keys below its leader's prefix, and none that has
+//! `evicts-only-the-cache`: a write that no client has sent only deletes keys in the cache of its slot, and none that has
 //! a lease.
 //!
 //! The plain store then runs it like any other write. So a key that vanishes in another way, or a read that shows an
@@ -11,15 +11,15 @@ use crate::report::narrate;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::{NodeId, Slot};
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::kv::{Action, Command, Op};
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{Request, RequestOp};
 
 const RULE: &str = "evicts-only-the-cache";
 
 #[derive(Debug, Default)]
 pub(crate) struct Evictions {
-    /// The `--evict` of each node. Empty in most runs.
+    /// The flag of each node, which counts until there is a table. Empty in most runs.
     prefixes: BTreeMap<NodeId, String>,
     /// The ids under which clients have sent writes.
     clients: BTreeSet<u128>,
@@ -46,12 +46,12 @@ impl Evictions {
     }
 
     /// Checks that an eviction by `leader` deletes only keys of its cache that have no lease. `before` is the store
-    /// before the eviction, and `version` the version of the protocol in force.
+    /// before the eviction, and `settings` are those of its table, if there is one.
     pub(super) fn check(
         &mut self,
         slot: Slot,
         leader: NodeId,
-        version: u16,
+        settings: Option<&ClusterSettings>,
         op: &Op,
         before: &Expected,
     ) -> CheckResult {
@@ -60,9 +60,11 @@ impl Evictions {
             _ => return fail(RULE, format!("slot {slot} holds {}, which no client has sent", narrate::op(op))),
         };
 
+        let flag = self.prefixes.get(&leader).map_or(&[][..], std::slice::from_ref);
+        let cache = settings.map_or(flag, |settings| &settings.evict);
         for key in deletes.map(Action::key) {
-            if !self.prefixes.get(&leader).is_some_and(|prefix| key.starts_with(prefix.as_bytes())) {
-                return fail(RULE, format!("slot {slot} evicts {key:?}, which is not in the cache of {leader}"));
+            if !cache.iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
+                return fail(RULE, format!("slot {slot} evicts {key:?}, which is not in the cache {cache:?}"));
             }
             if let Some((_, lease)) = before.lease_of(key) {
                 return fail(RULE, format!("slot {slot} evicts {key:?}, which has the lease {lease:?}"));
@@ -74,7 +76,7 @@ impl Evictions {
         self.counts.mark("evictions");
         self.counts.marks("evictions beside leases", u64::from(before.lease_count() > 0));
         self.counts.marks("evictions by a later leader", u64::from(self.leaders.len() > 1));
-        self.counts.marks("evictions before an upgrade", u64::from(version < PROTOCOL_VERSION_MAX));
+        self.counts.marks("evictions before an upgrade", u64::from(settings.is_none()));
         Ok(())
     }
 

@@ -70,6 +70,7 @@ impl Checks {
         if before != applied {
             self.check_applied(node, applied, digests)?;
             check_indexes(node, machine.state(), before)?;
+            self.tables.check_node(node, machine)?;
             self.costs.check_memory(node, machine)?;
             self.check_cache(node, machine)?;
             if let Some(events) = &mut self.events {
@@ -181,6 +182,8 @@ impl Checks {
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
             let overheads = self.costs.take_overheads(slot, entry, &self.reference);
             let before = usage_of(&self.reference, overheads);
+            let limited_before = self.tables.usages(&self.reference);
+            self.expected.provenances.may_lack_author = !self.tables.has_users_at(slot);
 
             // The checker has joined the chains by itself: the last part of a whole chain has the batch as its content.
             // The store must agree on which parts complete a chain.
@@ -219,11 +222,19 @@ impl Checks {
                 self.programs.check(slot, command, &self.expected, self.reference.version())?;
                 let wrong_author = self.expected.provenances.begin_write(index, command);
                 if self.evictions.is_eviction(command) {
-                    let version = self.reference.version();
-                    self.evictions.check(slot, stamp.ballot.node, version, &command.op, &self.expected)?;
+                    self.evictions.check(
+                        slot,
+                        stamp.ballot.node,
+                        self.tables.settings(),
+                        &command.op,
+                        &self.expected,
+                    )?;
                 } else if let Some(mistake) = wrong_author {
                     return fail("changes-name-their-author", format!("command {index} of slot {slot}: {mistake}"));
                 }
+
+                self.tables.check_write(slot, self.expected.provenances.author.as_deref(), &command.op)?;
+                self.tables.check_flush(slot, &command.op)?;
 
                 let expected = self.expected.run(&command.op, &content.commands()[index + 1..]);
                 if expected != *done {
@@ -236,6 +247,13 @@ impl Checks {
                 if let Some(created) = created {
                     self.time.on_write(slot, command, created, &self.expected)?;
                 }
+            }
+
+            if !is_void
+                && self.tables.on_applied(content, &limited_before, &self.reference)?
+                && let Some(settings) = self.tables.settings()
+            {
+                self.programs.apply_settings(settings);
             }
 
             self.reply_room.check(slot, content.commands(), &self.reference)?;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::Terms;
 use synod_paxos::Slot;
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::kv::{Command, Effect, Op};
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
@@ -37,6 +38,11 @@ impl Programs {
             );
             self.sent.insert(name_of(request.writer, request.number), program);
         }
+    }
+
+    /// Later programs run under these settings.
+    pub(super) fn apply_settings(&mut self, settings: &ClusterSettings) {
+        synod_engine::program::Executor::apply_settings(&mut self.executor, settings);
     }
 
     /// The words of each Redis command in the program of `command`, until it is checked.

@@ -119,8 +119,8 @@ impl Checks {
         }
     }
 
-    /// A node has admitted a request of this user. `None`: the node has no users.
-    pub(crate) fn on_sender(&mut self, request: &Request, user: Option<String>) {
+    /// A node has admitted a request of this user.
+    pub(crate) fn on_sender(&mut self, request: &Request, user: String) {
         self.expected.provenances.on_sent(request, user);
     }
 

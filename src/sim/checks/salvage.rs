@@ -46,6 +46,10 @@ impl Checks {
             return Err(format!("slot {} is chosen, and the salvage ends at {}", self.chosen_upto, state.applied()));
         }
 
+        if state.applied() <= self.reference.applied() {
+            self.tables.check_state(state).map_err(|text| format!("the salvage {text}"))?;
+        }
+
         // The snapshot may be newer than the last reply.
         let (slot, digest) = match replay.slots.range(acknowledged..).next() {
             Some((slot, (_, digest))) => (*slot, *digest),

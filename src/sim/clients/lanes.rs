@@ -4,6 +4,7 @@ use super::large_strings::use_large_string;
 use super::leases;
 use super::library::{Library, Program, submit_later};
 use super::loads;
+use crate::administrator;
 use crate::cache;
 use crate::cluster::Cluster;
 use crate::network::Host;
@@ -44,7 +45,9 @@ impl Program for Lanes {
             if cluster.clients[client].last_done[lane] >= self.requests {
                 return Ok(());
             }
-            self.asked.push((client, lane));
+            if administrator::is_settled(cluster) {
+                self.asked.push((client, lane));
+            }
         }
 
         let id = cluster.clients[client].next_id(lane);

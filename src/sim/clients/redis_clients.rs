@@ -304,9 +304,8 @@ impl RedisClients {
         cluster.log_at(Host::Client(client), || format!("ends {conversation}"));
         self.wait_for_beat(cluster, client);
 
-        let permitted = cluster.users.as_ref().map_or(Ok(()), |users| users.check_redis_rights(client, &conversation));
         let checked = self.history.end(conversation, cluster.now).map_err(Into::into);
-        cluster.shared.checks.borrow().unless_ignored(permitted.and(checked))
+        cluster.shared.checks.borrow().unless_ignored(checked)
     }
 
     /// Checks that no client of a healthy node has an outdated value in its cache, after a time without writes.

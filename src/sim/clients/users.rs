@@ -1,31 +1,15 @@
-//! Clients as users whose rights change while they work.
+//! Clients as users: what each may do, and the text of the users that says so.
 //!
-//! The gateways authorize them by the certificates that their connections show. Each node takes a changed users
-//! file at a time of its own. The checker knows by itself what a client may do at each node.
+//! The gateways authorize clients by the certificates that their connections show.
+//!
+//! Not here: who changes the users (`administrator`), and the checks (`checks::permissions`).
 
 use crate::node::sockets::certificate;
-use crate::options::Options;
-use crate::prng::{Prng, Stream};
-use crate::queue::{Event, Queue};
-use crate::redis::Conversation;
-use crate::report::Violation;
-use fastrand::Rng;
 use std::collections::BTreeMap;
-use std::rc::Rc;
-use std::time::Duration;
 use synod_engine::connections::Channel;
-use synod_gateway::access::Users;
-use synod_paxos::time::Time;
 use synod_proto::kv::{Op, Query};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::RequestOp;
-
-/// One world in this number has users.
-const WORLDS_WITH_USERS: u8 = 4;
-/// Longest time between two changes of the file, microseconds.
-const CHANGE_US: u64 = 4_000_000;
-/// Longest time until a node takes the changed file, microseconds.
-const TAKE_US: u64 = 2_000_000;
 
 /// The one user who never changes.
 pub(crate) const OPERATOR: &str = "operator";
@@ -33,7 +17,7 @@ pub(crate) const OPERATOR: &str = "operator";
 /// What a client may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Permission {
-    /// The file does not list the user.
+    /// The users do not include it.
     Gone,
     /// The user has no rights to keys.
     Nothing,
@@ -44,34 +28,11 @@ pub(crate) enum Permission {
     Everything,
 }
 
-/// One version of the users file, with what the checker knows about it.
-#[derive(Debug)]
-pub(crate) struct UsersVersion {
-    users: Users,
-    /// By the index of the client.
-    permissions: Vec<Permission>,
-}
-
-/// The current version, and when it changes.
-#[derive(Debug)]
-pub(crate) struct ChangingUsers {
-    pub(crate) present: Rc<UsersVersion>,
-    /// The clients that may not write, and from when every node knows that.
-    barred: BTreeMap<usize, Time>,
-    rng: Rng,
-}
+/// The permission of each client that is a user.
+#[derive(Clone, Debug)]
+pub(crate) struct Permissions(BTreeMap<usize, Permission>);
 
 impl Permission {
-    /// The next permission of a user. One who lacks any right gets all rights back, so that most requests are served.
-    fn next(self, rng: &mut Rng) -> Permission {
-        match self {
-            Permission::Everything => {
-                [Permission::Gone, Permission::Nothing, Permission::Read, Permission::Write][rng.usize(0..4)]
-            }
-            _ => Permission::Everything,
-        }
-    }
-
     /// What follows the name in the users file. `None`: there is no line.
     fn line(self) -> Option<&'static str> {
         match self {
@@ -86,7 +47,7 @@ impl Permission {
 
     /// Whether a user with this permission may send `op`. The checker decides this by itself, to compare it with the
     /// gateway.
-    fn permits(self, op: &RequestOp) -> bool {
+    pub(crate) fn permits(self, op: &RequestOp) -> bool {
         let names_nothing = match op {
             RequestOp::Write(Op::Close) | RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { .. } => true,
             RequestOp::Query(Query::At { query, .. })
@@ -102,8 +63,7 @@ impl Permission {
 
         let only_reads = op.write().is_none_or(|op| matches!(op, Op::Txn(txn) if !txn.may_write()));
 
-        // A program carries the rights that its user had when the command began. See
-        // `ChangingUsers::check_redis_rights`.
+        // A program carries the rights of its user, so only its effects show whether it has kept to them.
         let is_program = matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_)));
 
         match self {
@@ -120,7 +80,11 @@ impl Permission {
         }
     }
 
-    fn may_read(self) -> bool {
+    pub(crate) fn may_write(self) -> bool {
+        matches!(self, Permission::Write | Permission::Everything)
+    }
+
+    pub(crate) fn may_read(self) -> bool {
         !matches!(self, Permission::Gone | Permission::Nothing)
     }
 }
@@ -130,10 +94,15 @@ pub(crate) fn name_of(client: usize) -> String {
     format!("c{client}")
 }
 
+/// The client that is this user.
+pub(crate) fn client_named(user: &str) -> Option<usize> {
+    user.strip_prefix('c')?.parse().ok()
+}
+
 /// The client that a certificate names.
 pub(crate) fn client_of(name: &Name) -> Option<usize> {
     match &name.who {
-        Who::User(user) => user.strip_prefix('c')?.parse().ok(),
+        Who::User(user) => client_named(user),
         Who::Node(_) => None,
     }
 }
@@ -143,109 +112,39 @@ pub(crate) fn shown_by_operator() -> Channel {
     Channel::Tls(Some(certificate(Who::User(OPERATOR.into()))))
 }
 
-impl UsersVersion {
-    fn new(permissions: Vec<Permission>) -> UsersVersion {
-        let lines = permissions.iter().enumerate();
-        let lines =
-            lines.filter_map(|(client, permission)| Some(format!("{} {}\n", name_of(client), permission.line()?)));
-        // Nodes refuse a file without users.
-        let text = lines.collect::<String>() + OPERATOR + " no-secret admin\n";
-        let users = text.parse().expect("each line has a name, no secret and a right");
-        UsersVersion { users, permissions }
+impl Permissions {
+    /// The clients below this number may do everything.
+    pub(crate) fn unrestricted(clients: usize) -> Permissions {
+        Permissions((0..clients).map(|client| (client, Permission::Everything)).collect())
     }
 
-    /// The file.
-    pub(crate) fn users(&self) -> Users {
-        self.users.clone()
-    }
+    /// Reads what [`Permissions::text`] has written. `None`: there are no users.
+    pub(crate) fn parse(text: &str) -> Option<Permissions> {
+        use Permission::{Everything, Nothing, Read, Write, WriteElsewhere};
 
-    /// Checks that a node has admitted or denied a request as the client's permission demands.
-    pub(crate) fn check_verdict(&self, client: usize, op: &RequestOp, is_admitted: bool) -> Result<(), Violation> {
-        let permission = self.permissions[client];
-        // Anyone may end a watch of their own.
-        if is_admitted == permission.permits(op) || matches!(op, RequestOp::Unwatch { .. }) {
-            return Ok(());
-        }
-        let verdict = if is_admitted { "admitted" } else { "denied" };
-        Err(Violation {
-            rule: "permit-every-key",
-            text: format!("client {client} has {permission:?}, and {op:?} is {verdict}"),
-        })
-    }
-
-    /// Checks that a client may receive changes.
-    pub(crate) fn check_changes(&self, client: usize) -> Result<(), Violation> {
-        let permission = self.permissions[client];
-        if permission.may_read() {
-            return Ok(());
-        }
-        Err(Violation {
-            rule: "permit-by-present-file",
-            text: format!("client {client} may not read ({permission:?}), but is sent changes"),
-        })
-    }
-}
-
-impl ChangingUsers {
-    /// The users of a seed, if it has any.
-    pub(crate) fn draw(options: &Options, clients: usize, prng: Prng) -> Option<ChangingUsers> {
-        let drawn = prng.stream(Stream::Shape, 0, 6).u8(0..WORLDS_WITH_USERS) == 0;
-        options.users.unwrap_or(drawn).then(|| ChangingUsers::new(clients, None, prng))
-    }
-
-    /// Users who may do everything, except one who may only read.
-    pub(crate) fn new(clients: usize, reader: Option<usize>, prng: Prng) -> ChangingUsers {
-        let mut permissions = vec![Permission::Everything; clients];
-        if let Some(reader) = reader {
-            permissions[reader] = Permission::Read;
-        }
-        ChangingUsers {
-            present: Rc::new(UsersVersion::new(permissions)),
-            barred: BTreeMap::new(),
-            rng: prng.stream(Stream::Shape, 0, 7),
-        }
-    }
-
-    /// A user gets other rights, or is removed. Each node learns it later. Returns the client, and its new permission.
-    pub(crate) fn change(
-        &mut self,
-        now: Time,
-        nodes: usize,
-        runs_scripts: impl Fn(usize) -> bool,
-        queue: &mut Queue,
-    ) -> (usize, Permission) {
-        let mut permissions = self.present.permissions.clone();
-        let client = self.rng.usize(0..permissions.len());
-        let permission = match permissions[client].next(&mut self.rng) {
-            Permission::Nothing | Permission::Read if runs_scripts(client) && self.rng.bool() => {
-                Permission::WriteElsewhere
-            }
-            permission => permission,
+        let of_line = |line: &str| {
+            let (name, rest) = line.split_once(' ')?;
+            let client = client_named(name)?;
+            let mut all = [Nothing, Read, WriteElsewhere, Write, Everything].into_iter();
+            let permission = all.find(|permission| permission.line() == Some(rest));
+            Some((client, permission.expect("the simulator has written this line")))
         };
-
-        match permission {
-            Permission::Write | Permission::Everything => self.barred.remove(&client),
-            _ => self.barred.insert(client, now + Duration::from_micros(TAKE_US)),
-        };
-        permissions[client] = permission;
-        self.present = Rc::new(UsersVersion::new(permissions));
-
-        let mut within = |most_us| now + Duration::from_micros(self.rng.u64(0..most_us));
-        for node in 0..nodes {
-            queue.push(within(TAKE_US), Event::TakeUsers(node));
-        }
-        queue.push(within(CHANGE_US), Event::UsersChange);
-        (client, permission)
+        (!text.is_empty()).then(|| Permissions(text.lines().filter_map(of_line).collect()))
     }
 
-    /// Checks that a Redis client without the right to write has changed no key, also not through a script.
-    pub(crate) fn check_redis_rights(&self, client: usize, conversation: &Conversation) -> Result<(), Violation> {
-        match self.barred.get(&client) {
-            Some(since) if conversation.has_written_since().is_some_and(|begun| begun > *since) => Err(Violation {
-                rule: "permit-every-key",
-                text: format!("client {client} may not write since {since}, and has written: {conversation}"),
-            }),
-            _ => Ok(()),
-        }
+    /// The users file that grants these permissions, and all rights to the [`OPERATOR`].
+    pub(crate) fn text(&self) -> String {
+        let line = |(client, permission): (&usize, &Permission)| {
+            Some(format!("{} {}\n", name_of(*client), permission.line()?))
+        };
+        self.0.iter().filter_map(line).collect::<String>() + OPERATOR + " no-secret admin\n"
+    }
+
+    pub(crate) fn of(&self, client: usize) -> Permission {
+        self.0.get(&client).copied().unwrap_or(Permission::Gone)
+    }
+
+    pub(crate) fn set(&mut self, client: usize, permission: Permission) {
+        self.0.insert(client, permission);
     }
 }

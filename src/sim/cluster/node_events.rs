@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::checks::check_read_leases;
 use crate::clients::large_strings;
-use crate::clients::users::{self, ChangingUsers};
+use crate::clients::users;
 use crate::faults::disk_loss::{foreign_backup, old_copy};
 use crate::faults::{Fault, FaultSet};
 use crate::network::Host;
@@ -15,7 +15,6 @@ use crate::queue::Event;
 use crate::report::Violation;
 use crate::report::narrate;
 use bytes::Bytes;
-use std::rc::Rc;
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine};
 use synod_gateway::Port;
@@ -42,7 +41,6 @@ impl Cluster {
         let ending = self.nodes[node].start(now, seed, &self.shared)?;
         self.after_turn(node, ending)?;
         old_copy::empty_hidden_images(self);
-        self.take_users(node)?;
         foreign_backup::greet_from_foreign_replica(self, node, seed)
     }
 
@@ -118,6 +116,7 @@ impl Cluster {
                 self.nodes[node].forget_repaired_bit();
                 self.nodes[node].check_scrub()?;
             }
+            self.check_conduct(node)?;
             self.nodes[node].check_trial_restart(&self.shared)?;
             self.check_quorum(node)?;
             let checked = check_read_leases(&self.nodes, self.now);
@@ -128,6 +127,15 @@ impl Cluster {
             self.wake_node_at(node, at.max(self.now));
         }
         Ok(())
+    }
+
+    /// Checks what a node has let its users do in its last turn.
+    fn check_conduct(&mut self, node: usize) -> Result<(), Violation> {
+        let id = self.nodes[node].id;
+        let Some(process) = &mut self.nodes[node].process else { return Ok(()) };
+        let applied = process.turn.machine().state().applied();
+        let checks = self.shared.checks.borrow();
+        checks.unless_ignored(checks.check_conduct(id, &mut process.env.conduct, applied))
     }
 
     /// Arms the fault that stops a node while it fetches a snapshot.
@@ -314,19 +322,6 @@ impl Cluster {
         } else {
             Ok(())
         }
-    }
-
-    /// A node loads the current users file.
-    pub(crate) fn take_users(&mut self, node: usize) -> Result<(), Violation> {
-        let Some(users) = &self.users else { return Ok(()) };
-        let present = Rc::clone(&users.present);
-        self.arrive(node, Arrival::Users(present))
-    }
-
-    /// All clients become users who may do everything, except one who may only read.
-    pub(crate) fn permit_all_but(&mut self, reader: Option<usize>) -> Result<(), Violation> {
-        self.users = Some(ChangingUsers::new(self.clients.len(), reader, self.prng));
-        (0..self.nodes.len()).try_for_each(|node| self.take_users(node))
     }
 
     /// A request arrives on a new connection that has all rights, and whose replies are not read.

@@ -4,6 +4,7 @@
 //! end for all nodes, the change in progress must finish, and every member must serve. From any state, every new
 //! request must be done within [`PATIENCE`], and all nodes of the majority must apply the same log.
 
+use crate::administrator;
 use crate::clients::Clients;
 use crate::clients::lanes::{Lanes, PATIENCE};
 use crate::cluster::{Cluster, LivenessPhase};
@@ -68,10 +69,7 @@ pub(crate) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Viol
         }
     }
 
-    match cluster.users {
-        Some(_) => cluster.permit_all_but(None),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Draws the nodes for which faults end: at least a majority, all with intact durable state. If none of the drawn nodes
@@ -122,7 +120,7 @@ pub(crate) fn is_over(cluster: &Cluster, clients: &Clients) -> Result<bool, Viol
         return Ok(false);
     };
 
-    let is_served = clients.are_served(cluster);
+    let is_served = clients.are_served(cluster) && administrator::is_settled(cluster);
     let is_late = cluster.now.since(phase.begun) >= 3 * PATIENCE;
     if !is_served && !is_late {
         // Skip the costly checks below, because this function runs before each event.

@@ -11,8 +11,8 @@ use super::gateway::SimGateway;
 use super::heap::Heap;
 use super::sockets::{Out, Sockets, decode};
 use super::syncs::Syncs;
-use crate::checks::{ExpectedReply, KnownQuotas};
-use crate::clients::users::{self, UsersVersion};
+use crate::checks::{Conduct, Deed, ExpectedReply, KnownQuotas};
+use crate::clients::users;
 use crate::network::Host;
 use crate::report::Violation;
 use crate::report::narrate;
@@ -23,7 +23,6 @@ use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use synod_engine::connections::{Channel, DialFailure, Role};
@@ -37,6 +36,7 @@ use synod_gateway::{Gateway, Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
 use synod_proto::cluster_config::StoredConfig;
+use synod_proto::kv::Done;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, Outcome, Record, RefusalCause, Reply, Request, RequestOp, Served, Transfer};
 use synod_redis_front::RedisFront;
@@ -62,8 +62,6 @@ pub(crate) enum Arrival {
     BufferBytes(Option<usize>),
     /// Whether the client of a connection reads its replies from now on.
     Reads(u64, bool),
-    /// A changed users file.
-    Users(Rc<UsersVersion>),
 }
 
 /// The poll of a turn may miss input that arrived within this time before it.
@@ -108,16 +106,14 @@ pub(crate) struct SimEnvironment {
     asked: BTreeMap<RequestId, ExpectedReply>,
     /// When the last frame of each peer was processed.
     heard: BTreeMap<NodeId, Time>,
-    /// Requests of users on the binary port that were neither admitted nor answered yet.
-    unadmitted: BTreeMap<RequestId, RequestOp>,
+    /// Requests of users on the binary port that were neither admitted nor answered yet, and when they arrived.
+    unadmitted: BTreeMap<RequestId, (RequestOp, Time)>,
     /// Connections whose client reads slowly, and until when they take no further changes.
     slow: BTreeMap<u64, Time>,
-    /// The users file in force; `None`: every client may do everything.
-    users: Option<Rc<UsersVersion>>,
-    /// The changed file, until the next turn.
-    changed_users: Option<Rc<UsersVersion>>,
+    /// What it has let its users do and see.
+    pub conduct: Conduct,
     /// The client at the other end of each connection whose certificate names one.
-    clients: BTreeMap<u64, usize>,
+    clients: BTreeMap<u64, (usize, Port)>,
     /// Files that the turn has reported as damaged or repaired. The machine may have forgotten them since.
     pub told_of: Vec<String>,
     pub log_changes: LogChanges,
@@ -162,8 +158,7 @@ impl SimEnvironment {
             heard: BTreeMap::new(),
             unadmitted: BTreeMap::new(),
             slow: BTreeMap::new(),
-            users: None,
-            changed_users: None,
+            conduct: Conduct::new(now),
             clients: BTreeMap::new(),
             told_of: Vec::new(),
             log_changes: LogChanges::default(),
@@ -195,67 +190,73 @@ impl SimEnvironment {
         match arrival {
             Arrival::Accepted(connection, port, channel) => {
                 let client = channel.name().and_then(users::client_of);
-                self.clients.extend(client.map(|client| (connection, client)));
+                self.clients.extend(client.map(|client| (connection, (client, port))));
                 match port {
                     Port::Binary => self.sockets.accept(self.clock.at(now), connection, channel),
                     _ => self.gateway.open(connection, port, channel, self.clock.at(now)),
                 }
             }
-            Arrival::Users(users) => self.changed_users = Some(users),
             arrival => self.inbox.push((now, arrival)),
-        }
-    }
-
-    /// Puts a changed users file in force before anything is read, as a node's server does.
-    fn take_users(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
-        // These were admitted under the previous file.
-        self.take_requests(self.now, inputs);
-        if let Some(users) = self.changed_users.take() {
-            let local = self.local();
-            self.gateway.gateway.set_users(users.users(), machine, local);
-            self.take_requests(self.now, inputs);
-            self.users = Some(users);
         }
     }
 
     /// Takes the gateway's inputs for the machine, and shows the requests to the checker. `at`: when they arrived.
     fn take_requests(&mut self, at: Time, inputs: &mut Vec<TurnInput>) {
         for input in std::mem::take(self.gateway.gateway.inputs()) {
-            match input.as_machine() {
-                Some(Input::Client { id, request, .. }) => {
-                    self.unadmitted.remove(id);
-                    self.check_verdict(id.connection, &request.op, true);
-                    let client = self.clients.get(&id.connection).copied();
-                    let user = self.users.is_some().then(|| client.map_or(users::OPERATOR.into(), users::name_of));
-                    self.shared.checks.borrow_mut().on_sender(request, user);
-                    let expected = self.shared.checks.borrow_mut().on_request(request, at, self.now);
-                    self.asked.extend(expected.map(|expected| (*id, expected)));
-                }
-                Some(Input::ForbidWatches { watches }) => {
-                    self.shared.counts.borrow_mut().marks("watches forbidden", watches.len() as u64);
-                }
-                _ => {}
+            if let Some(Input::Client { id, request, .. }) = input.as_machine() {
+                self.unadmitted.remove(id);
+                self.note_deed(id.connection, || Deed::Admits(request.op.clone()));
+                let client = self.clients.get(&id.connection);
+                let user = client.map_or(users::OPERATOR.into(), |(client, _)| users::name_of(*client));
+                self.shared.checks.borrow_mut().on_sender(request, user);
+                let expected = self.shared.checks.borrow_mut().on_request(request, at, self.now);
+                self.asked.extend(expected.map(|expected| (*id, expected)));
             }
             inputs.push(input);
         }
     }
 
-    /// Checks the gateway's decision about a request. A late copy comes from no client: it was authorized before.
-    fn check_verdict(&mut self, connection: u64, op: &RequestOp, is_admitted: bool) {
-        if let (Some(users), Some(client)) = (&self.users, self.clients.get(&connection)) {
-            let checked = users.check_verdict(*client, op, is_admitted);
-            self.report(checked);
+    fn has_had_users(&self) -> bool {
+        self.shared.checks.borrow().tables.has_had_users()
+    }
+
+    /// Notes what this node does for the client of a connection. The operator, who also sends late copies, is no client.
+    fn note_deed(&mut self, connection: u64, deed: impl FnOnce() -> Deed) {
+        if self.has_had_users()
+            && let Some((client, _)) = self.clients.get(&connection)
+        {
+            self.conduct.deeds.push((*client, deed()));
         }
     }
 
-    /// Checks the replies of the gateway to requests that it has not admitted.
-    fn check_refusals(&mut self, connection: u64, bytes: &Bytes) {
+    /// Notes the denials, changes and messages that the gateway sends to a client.
+    fn note_output(&mut self, connection: u64, bytes: &Bytes) {
+        let now = self.now;
+        let has = |part: &str| bytes.windows(part.len()).any(|window| window == part.as_bytes());
+        match self.clients.get(&connection).map(|(_, port)| *port) {
+            Some(Port::Binary) => self.note_frames(connection, bytes),
+            Some(Port::Redis) if has("invalidate\r\n*1\r\n") || has("message\r\n$") => {
+                self.note_deed(connection, || Deed::Pushes);
+            }
+            Some(_) if ["-NOPERM", "-NOAUTH", "HTTP/1.1 401", "HTTP/1.1 403"].into_iter().any(has) => {
+                self.note_deed(connection, || Deed::DeniesText(now));
+            }
+            _ => {}
+        }
+    }
+
+    fn note_frames(&mut self, connection: u64, bytes: &Bytes) {
         for (request, frame) in decode(bytes.clone()) {
-            let op = self.unadmitted.remove(&RequestId { connection, request });
-            if let (Some(op), Frame::Reply(Reply { outcome: Outcome::NotDone { code, .. }, .. })) = (op, frame) {
-                let is_denied = code != Code::Busy;
-                self.shared.counts.borrow_mut().marks("requests forbidden", is_denied.into());
-                self.check_verdict(connection, &op, !is_denied);
+            let Frame::Reply(Reply { outcome, .. }) = frame else { continue };
+            match (outcome, self.unadmitted.remove(&RequestId { connection, request })) {
+                (Outcome::NotDone { code: Code::Forbidden, .. }, Some((op, at))) => {
+                    self.shared.counts.borrow_mut().mark("requests forbidden");
+                    self.note_deed(connection, || Deed::Denies(op, at));
+                }
+                (Outcome::Done(Served::Changes(list)), _) if !list.changes.is_empty() => {
+                    self.note_deed(connection, || Deed::SendsChanges(list.revision));
+                }
+                _ => {}
             }
         }
     }
@@ -396,7 +397,7 @@ impl SimEnvironment {
         let first = inputs.len();
 
         match arrival {
-            Arrival::Accepted(..) | Arrival::Users(_) => {}
+            Arrival::Accepted(..) => {}
             Arrival::Connected(connection) => self.sockets.connected(local, connection, machine.identity()),
             Arrival::DialFailed(connection, failure) => {
                 inputs.extend(self.sockets.closed(local, connection, failure).map(Into::into));
@@ -495,10 +496,10 @@ impl SimEnvironment {
         inputs: &mut Vec<TurnInput>,
     ) {
         let local = self.local();
-        if port == Port::Binary && self.users.is_some() {
+        if port == Port::Binary && self.has_had_users() {
             for (request, frame) in decode(bytes.clone()) {
                 if let Frame::Request(Request { op, .. }) = frame {
-                    self.unadmitted.insert(RequestId { connection, request }, op);
+                    self.unadmitted.insert(RequestId { connection, request }, (op, at));
                 }
             }
         }
@@ -561,7 +562,7 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn gather(&mut self, machine: &Machine, _: Option<Duration>, inputs: &mut Vec<TurnInput>) -> io::Result<()> {
         self.syncs.begin_turn();
-        self.take_users(machine, inputs);
+        self.take_requests(self.now, inputs);
         let late = self.split_off_late();
         self.read_inbox(machine, inputs);
         self.inbox.extend(late);
@@ -619,6 +620,15 @@ impl Environment<SimFile> for SimEnvironment {
             }
         }
 
+        if let Some(ExpectedReply::Read { read, .. } | ExpectedReply::Stale { read, .. }) = &asked
+            && let Outcome::Done(served) = &reply.outcome
+            && let Served::Done(Done { slot, .. })
+            | Served::StaleDone { done: Done { slot, .. }, .. }
+            | Served::Stale { slot, .. } = served
+        {
+            self.note_deed(id.connection, || Deed::Answers(read.clone(), *slot));
+        }
+
         let checked = self.shared.checks.borrow_mut().on_reply(self.node, asked, &reply.outcome, self.now);
         self.report(checked);
         let local = self.local();
@@ -637,12 +647,6 @@ impl Environment<SimFile> for SimEnvironment {
     }
 
     fn reply_to_watch(&mut self, id: RequestId, reply: Reply) {
-        if let (Some(users), Some(client)) = (&self.users, self.clients.get(&id.connection))
-            && let Outcome::Done(Served::Changes(_)) = &reply.outcome
-        {
-            let checked = users.check_changes(*client);
-            self.report(checked);
-        }
         let local = self.local();
         self.gateway.gateway.reply_to_watch(id, reply, local);
     }
@@ -664,10 +668,9 @@ impl Environment<SimFile> for SimEnvironment {
         self.left.extend(self.sockets.drain().map(|out| (now, out)));
         for out in self.gateway.flush(self.local()).collect::<Vec<Out>>() {
             if let Out::Frame(connection, bytes) = &out
-                && !self.unadmitted.is_empty()
-                && self.gateway.port(*connection) == Some(Port::Binary)
+                && self.has_had_users()
             {
-                self.check_refusals(*connection, bytes);
+                self.note_output(*connection, bytes);
             }
             self.left.push((now, out));
         }
@@ -724,8 +727,8 @@ impl Environment<SimFile> for SimEnvironment {
     fn sliced(&mut self, _: Duration) {}
 
     fn follow_config(&mut self, stored: Arc<StoredConfig>) {
-        let now = self.now;
-        self.gateway().on_cluster_config(stored, now);
+        let local = self.local();
+        self.gateway().on_cluster_config(stored, local);
     }
 
     fn event(&mut self, _: Time, what: Event) {

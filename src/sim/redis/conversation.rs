@@ -168,15 +168,6 @@ impl Conversation {
         execs.any(|exec| matches!(exec.reply, Some((Reply::Array(_), _))))
     }
 
-    /// When its first command was sent, if a reply proves that it has changed a key.
-    pub(crate) fn has_written_since(&self) -> Option<Time> {
-        let evidence = super::evidence::of(self).ok()?;
-        if !evidence.steps.iter().any(|step| step.action.has_written()) {
-            return None;
-        }
-        self.requests.first()?.sent
-    }
-
     /// Whether all bytes have been sent.
     pub(crate) fn is_sent(&self) -> bool {
         self.chunks.is_empty()

@@ -297,6 +297,13 @@ pub(crate) const RULES: &[(&str, &str)] = &[
     ),
     ("dates-by-majority", "one wrong wall clock must not end keys early"),
     ("permit-every-key", "a user must not read or change a single key without the right to it"),
+    ("admit-by-current-users", "once a user is removed, no request of that user may change or show anything"),
+    ("open-only-once-current", "a node that replays an old log must not show the data to every certificate"),
+    ("only-current-node-forbids", "a new user must not be turned away by a node that lags"),
+    ("table-loses-no-change", "of two concurrent changes of users or settings, none may undo the other"),
+    ("table-is-founded-by-all", "all nodes must have the same users and settings"),
+    ("writes-obey-their-table", "a setting must apply at once, whichever node leads"),
+    ("growth-fits-limits", "one team must not take the memory of the others"),
     ("permit-by-present-file", "whoever loses a right must not go on using it"),
     (
         "watch-without-gaps",

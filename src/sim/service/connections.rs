@@ -6,7 +6,7 @@ use synod_gateway::Port;
 
 /// Longest time for one request. It exceeds the timeout of every port.
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longer than a dial, or than a change of the users takes to reach a node.
+/// Longer than a dial.
 pub(super) const MOMENT: Duration = Duration::from_millis(5);
 
 /// Opens a connection. It can be used after a [`MOMENT`].

@@ -45,8 +45,10 @@ mod resident;
 mod subscribers;
 mod workers;
 
+use super::administrator;
 use super::clients::client::{Mix, SimClient};
 use super::clients::large_strings;
+use super::clients::users::{Permission, Permissions};
 use super::network::Host;
 use super::node::StopCause;
 use super::node::env::Arrival;
@@ -57,7 +59,7 @@ use connections::{MOMENT, REPLY_TIMEOUT};
 use dialect::{Dialect, Request};
 use fastrand::Rng;
 use limits::{FREE_BYTES, Scale};
-use phase::{PATIENCE, STEADY, Service, await_health};
+use phase::{PATIENCE, STEADY, Service, await_health, require};
 use refusals::{Cause, REFUSALS, Refusal};
 use resident::Resident;
 use std::time::Duration;
@@ -132,7 +134,6 @@ impl Service<'_> {
         }
 
         world.cluster.shared.checks.borrow_mut().set_alpha(world.cluster.nodes[0].settings.alpha);
-        world.cluster.permit_all_but(None)?;
         await_health(world, 1)?;
 
         let members = world.cluster.majority();
@@ -144,6 +145,7 @@ impl Service<'_> {
 
     fn run(&mut self) -> Result<(), Violation> {
         self.meet_refusals()?;
+        self.permit_all_but(None)?;
         let member = self.world.cluster.majority()[0];
         large_strings::edit_in_place(&mut self.world.cluster, member)?;
         self.check_calls()?;
@@ -158,6 +160,8 @@ impl Service<'_> {
 
         // One restart serves the remaining checks.
         self.step("a restart at a full quota", |service| service.restart_at_full_quota(&imported))?;
+        self.permit_all_but(Some(self.host + 1))?;
+        self.permit_all_but(None)?;
         self.check_replays()?;
         self.repeat_at_full_quota(&answered)?;
         self.step("the drain", |service| service.drain(&imported))
@@ -225,7 +229,7 @@ impl Service<'_> {
 
         match cause {
             Cause::Request => {}
-            Cause::NoRight => world.cluster.permit_all_but(is_on.then_some(self.host))?,
+            Cause::NoRight => return self.restrict_residents(is_on),
             Cause::FullDisks if is_on => {
                 for node in &mut world.cluster.nodes {
                     node.is_full = true;
@@ -255,6 +259,35 @@ impl Service<'_> {
         }
 
         world.run_for(delay)
+    }
+
+    /// Takes the right to write from the residents, which closes their connections, or gives it back.
+    fn restrict_residents(&mut self, is_on: bool) -> Result<(), Violation> {
+        await_health(self.world, PROTOCOL_VERSION_MAX)?;
+        self.permit_all_but(is_on.then_some(self.host))?;
+        if is_on {
+            for resident in &mut self.residents {
+                resident.connect(&mut self.world.cluster, self.host);
+            }
+        }
+        self.world.run_for(MOMENT)
+    }
+
+    /// Makes all clients users who may do everything, except one who may only read.
+    fn permit_all_but(&mut self, reader: Option<usize>) -> Result<(), Violation> {
+        let mut permissions = Permissions::unrestricted(self.world.cluster.clients.len());
+        if let Some(reader) = reader {
+            permissions.set(reader, Permission::Read);
+        }
+
+        let users = permissions.text();
+        let deadline = self.world.cluster.now + PATIENCE;
+        while !administrator::pursue(&mut self.world.cluster, &users, &mut self.rng)? {
+            let text = || format!("a change of the users takes more than {PATIENCE:?}");
+            require(self.world.cluster.now < deadline, "liveness", text)?;
+            self.world.run_for(STEADY / 10)?;
+        }
+        Ok(())
     }
 
     /// Some refusals should meet a connection that has written only once.

@@ -19,7 +19,9 @@ pub(in crate::checks) struct Provenances {
     /// The authors of the current entry's commands.
     authors: Vec<Option<String>>,
     /// That of the running write.
-    pub(super) author: Option<String>,
+    pub(in crate::checks) author: Option<String>,
+    /// Whether the cluster has no users in the current slot.
+    pub(in crate::checks) may_lack_author: bool,
     /// The cause of the changes while expired keys and leases are being removed; `None` at other times.
     pub(super) timeout: Option<ChangeCause>,
     last_ms: u64,
@@ -32,8 +34,7 @@ pub(in crate::checks) struct Provenances {
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Sender {
-    /// `None`: the node had no users.
-    user: Option<String>,
+    user: String,
     /// It has not sent the write itself, but asked to settle it.
     only_settles: bool,
 }
@@ -57,7 +58,7 @@ impl Provenances {
     }
 
     /// A node has admitted a request from this user.
-    pub(in crate::checks) fn on_sent(&mut self, request: &Request, user: Option<String>) {
+    pub(in crate::checks) fn on_sent(&mut self, request: &Request, user: String) {
         if let Some(op) = request.op.write() {
             let sender = Sender { user, only_settles: matches!(op, Op::Settle | Op::Release) };
             self.senders.entry((request.writer.id(), request.number)).or_default().insert(sender);
@@ -73,7 +74,8 @@ impl Provenances {
         self.authors_checked += u64::from(self.author.is_some());
         let senders = self.senders.get(&(command.writer.id(), command.number));
         let fits = |sender: &Sender| {
-            sender.user == self.author && (!sender.only_settles || matches!(command.op, Op::Settle | Op::Release))
+            let is_author = self.author.as_ref().map_or(self.may_lack_author, |author| *author == sender.user);
+            is_author && (!sender.only_settles || matches!(command.op, Op::Settle | Op::Release))
         };
         let is_right = senders.into_iter().flatten().any(fits);
         (!is_right).then(|| format!("its author is {:?}, its senders are {senders:?}", self.author))
@@ -184,7 +186,7 @@ mod tests {
         let settle = Op::Settle;
         let mut provenances = Provenances { entry_version: Capability::Details.version(), ..Provenances::default() };
         for (user, number, op) in [("ann", 1, &del), ("operator", 1, &del), ("bob", 1, &settle), ("ann", 2, &del)] {
-            provenances.on_sent(&request(number, op), Some(user.into()));
+            provenances.on_sent(&request(number, op), user.into());
         }
         for (author, number, op, is_right) in [
             (Some("ann"), 1, &del, true),
