@@ -8,15 +8,17 @@
 
 use super::clients::Clients;
 use super::clients::operations::KEY_PREFIX;
-use super::clients::users::{Permission, Permissions};
+use super::clients::users::{self, Permission, Permissions};
 use super::cluster::Cluster;
 use super::network::Host;
 use super::prng::Stream;
 use super::queue::Event;
 use super::report::Violation;
 use fastrand::Rng;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+use synod_paxos::Slot;
 use synod_paxos::time::Time;
 use synod_proto::cluster_config::{
     ClusterConfig, ClusterSettings, ConfigRequest, Limit, Replacement, Scope, StoredConfig,
@@ -38,6 +40,8 @@ const FIRST_FAULT: u32 = 2_000_000;
 /// The size of a value below the limited prefix, and the number of such keys that may exist.
 const VALUE_BYTES: usize = 400;
 const LIMITED_KEYS: u32 = 12;
+/// So many of the users who were changed last try every node.
+const PROBED_CLIENTS: usize = 3;
 /// Ends the note in a table that was sent after the faults.
 const AFTER_FAULTS: &str = " after the faults";
 
@@ -50,6 +54,8 @@ pub(crate) struct Administrator {
     /// The number of changes that it has begun, and of the limited keys that it has written.
     changes: u32,
     limited_keys: u32,
+    /// The clients whose rights it has changed last, at most [`PROBED_CLIENTS`].
+    recent: VecDeque<usize>,
     ending: Ending,
     rng: Rng,
 }
@@ -83,8 +89,15 @@ impl Administrator {
         clients.library.has_other_writers = true;
 
         let ending = Ending::NotApplied;
-        cluster.administrator =
-            Some(Administrator { has_users_file, changes_users, changes: 0, limited_keys: 0, ending, rng });
+        cluster.administrator = Some(Administrator {
+            has_users_file,
+            changes_users,
+            changes: 0,
+            limited_keys: 0,
+            recent: VecDeque::new(),
+            ending,
+            rng,
+        });
         cluster.queue.push(cluster.now, Event::Administrator);
     }
 
@@ -118,6 +131,8 @@ impl Administrator {
             _ => Permission::Everything,
         };
         cluster.log_at(Host::Client(client), || format!("is to have the permission {permission:?}"));
+        self.recent.push_front(client);
+        self.recent.truncate(PROBED_CLIENTS);
         permissions.set(client, permission);
         permissions.text()
     }
@@ -181,6 +196,18 @@ impl Administrator {
         Ok(())
     }
 
+    /// Sends a stale read to every node, as a user who was changed lately. Clients avoid the nodes that lag, and those are
+    /// the ones that may judge by old users.
+    fn probe(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+        let Some(client) = self.rng.choice(&self.recent) else { return Ok(()) };
+        let read = RequestOp::GetStale { key: "k0".into(), at_least: Slot::ZERO };
+        let bytes = frame::encode_to_bytes(&Frame::Request(Request::without_session(read)), 1);
+        for node in 0..cluster.nodes.len() {
+            cluster.send_as(users::name_of(*client), node, "a changed user's request", bytes.clone())?;
+        }
+        Ok(())
+    }
+
     /// Takes a step towards the last change. It names the newest table, so no earlier request can follow it.
     fn end(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         let newest = cluster.shared.checks.borrow().tables.newest();
@@ -208,6 +235,7 @@ pub(super) fn step(cluster: &mut Cluster, clients: &Clients) -> Result<(), Viola
     let Some(mut acting) = cluster.administrator.take() else { return Ok(()) };
     if cluster.liveness_phase.is_none() {
         cluster.queue.push(cluster.time_within(PAUSE_US, &mut acting.rng), Event::Administrator);
+        acting.probe(cluster)?;
         acting.change(cluster, clients)?;
     } else if acting.ending != Ending::Settled {
         cluster.queue.push(cluster.now + RETRY, Event::Administrator);

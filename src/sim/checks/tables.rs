@@ -148,7 +148,7 @@ impl Tables {
     pub(super) fn check_state(&self, state: &State) -> Result<(), String> {
         let expected = self.at(state.applied()).map(|table| &table.stored);
         let found = state.cluster_config();
-        if found == expected && found.is_some() == state.has(Capability::ClusterConfig) {
+        if found == expected && found.is_some() == Capability::ClusterConfig.is_in(state.version()) {
             return Ok(());
         }
         let slot = state.applied();

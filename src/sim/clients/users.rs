@@ -11,7 +11,7 @@ use synod_proto::kv::{Op, Query};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::RequestOp;
 
-/// The one user who never changes.
+/// The one user who never changes, and may do everything.
 pub(crate) const OPERATOR: &str = "operator";
 
 /// What a client may do.
@@ -107,9 +107,9 @@ pub(crate) fn client_of(name: &Name) -> Option<usize> {
     }
 }
 
-/// The channel of a connection with the certificate of the operator, who may do everything.
-pub(crate) fn shown_by_operator() -> Channel {
-    Channel::Tls(Some(certificate(Who::User(OPERATOR.into()))))
+/// The channel of a connection with the certificate of this user.
+pub(crate) fn shown_by(user: String) -> Channel {
+    Channel::Tls(Some(certificate(Who::User(user))))
 }
 
 impl Permissions {

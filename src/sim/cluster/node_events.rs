@@ -326,6 +326,11 @@ impl Cluster {
 
     /// A request arrives on a new connection that has all rights, and whose replies are not read.
     pub(crate) fn send_as_operator(&mut self, node: usize, what: &str, bytes: Bytes) -> Result<(), Violation> {
+        self.send_as(users::OPERATOR.into(), node, what, bytes)
+    }
+
+    /// A request arrives on a new connection with the certificate of `user`. Its replies are not read.
+    pub(crate) fn send_as(&mut self, user: String, node: usize, what: &str, bytes: Bytes) -> Result<(), Violation> {
         if !self.nodes[node].is_up() {
             return Ok(());
         }
@@ -338,7 +343,7 @@ impl Cluster {
         let Some(process) = &mut self.nodes[node].process else {
             return Ok(());
         };
-        let shown = users::shown_by_operator();
+        let shown = users::shown_by(user);
         process.env.arrive(Arrival::Accepted(connection, Port::Binary, shown), self.now);
         let hello = frame::encode_to_bytes(&Frame::Hello(hello), 0);
         process.env.arrive(Arrival::Frame(connection, hello), self.now);
@@ -351,7 +356,7 @@ impl Cluster {
             return Ok(());
         };
         let connection = self.shared.next_connection();
-        let accepted = Arrival::Accepted(connection, Port::Redis, users::shown_by_operator());
+        let accepted = Arrival::Accepted(connection, Port::Redis, users::shown_by(users::OPERATOR.into()));
         process.env.arrive(accepted, self.now);
         self.log(|| format!("a Redis command arrives at {}: {}", Host::Node(node), bytes.escape_ascii()));
         self.arrive(node, Arrival::Frame(connection, bytes))
