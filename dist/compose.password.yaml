@@ -29,9 +29,10 @@ x-node: &node
   environment:
     <<: *tls
     SYNOD_INSECURE: "" # clears the value of compose.yaml
-    SYNOD_USERS: /etc/synod/users
     SYNOD_REDIS_PLAINTEXT: "true"
     SYNOD_REDIS_PASSWORD: ${REDIS_PASSWORD:?set REDIS_PASSWORD}
+  # Until `synod finish-upgrade`, a cluster of 0.14.0 has its users only in this file. A new cluster has no such file.
+  command: [sh, -c, "[ ! -e /etc/synod/users ] || export SYNOD_USERS=/etc/synod/users; exec synodd"]
   depends_on: &credentials
     credentials: { condition: service_completed_successfully }
 
@@ -55,6 +56,7 @@ services:
   init:
     <<: *admin
     extends: { file: compose.yaml, service: init }
+    environment: { <<: *tls, FIRST_USER: default write monitor --no-secret } # the user of the Redis password
   client:
     <<: *admin
     extends: { file: compose.yaml, service: client }
@@ -70,10 +72,10 @@ services:
     <<: *admin
     extends: { file: compose.yaml, service: archive-reader }
 
-  # Runs at every `up`. It creates the certificates and users that are missing, and gives each volume under /out its own
+  # Runs at every `up`. It creates the certificates that are missing, and gives each volume under /out its own
   # key. Any arguments are a `synod` command that changes them first, as in `run --rm credentials certs renew`.
-  # No running container mounts `ca`, so a prune can delete that volume. The users are then taken from a node's copy.
-  # The next `up` replaces the CA in that case, and may fail once, unless you restore your copy of the volume first.
+  # No running container mounts `ca`, so a prune can delete that volume. The next `up` then replaces the CA, and may fail
+  # once, unless you restore your copy of the volume first. A users file is taken from a node's copy in that case.
   credentials:
     image: ${SYNOD_IMAGE:-synod}
     network_mode: none
@@ -83,7 +85,6 @@ services:
     cap_add: [CHOWN]
     healthcheck: { disable: true }
     logging: { driver: none } # its output may be a secret; `run --rm credentials` shows any error
-    environment: { SYNOD_USERS: users }
     volumes:
       - ca:/ca
       - tls-admin:/out/user-admin
@@ -97,14 +98,14 @@ services:
       - |
         [ -e certs ] || synod certs init --nodes 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001 >/dev/null
         [ -s users ] || [ ! -e /out/node-1/users ] || cp /out/node-1/users users
-        [ -s users ] || printf '%s\n' 'admin no-secret admin' 'default no-secret write monitor' >users
-        chmod 644 users
+        [ ! -e users ] || chmod 644 users
         [ $$# = 0 ] || synod "$$@"
         for volume in /out/*; do
           holder=certs/$${volume#/out/}
           id=$${volume#/out/node-}
           [ -e $$holder ] || synod certs node $$id=synod-$$id:7001
           for file in $$holder/ca.crt $$holder/tls.crt $$holder/tls.key users; do
+            [ $$file != users ] || [ -e users ] || continue
             copy=$$volume/$${file##*/}
             cp -f $$file $$copy.new
             sync $$copy.new
@@ -112,7 +113,7 @@ services:
             mv -f $$copy.new $$copy
           done
         done
-        echo 'The certificates and users are in all volumes. Running nodes load them within 10 s.' >&2
+        echo 'The certificates are in all volumes. Running nodes load them within 10 s.' >&2
       - credentials
 
 volumes:

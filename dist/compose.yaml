@@ -14,11 +14,10 @@
 # Keep these variables in the file .env beside this one, which Compose reads by itself:
 #
 #   SYNOD_IMAGE              the image; the default is `synod`
-#   SYNOD_EVICT              the keys that are a cache (docs/cache.md)
-#   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md); the default is celery,queue:,rq:queue:
-#   SYNOD_REDIS_KEYSPACE_EVENTS
-#                            what notify-keyspace-events is in a redis.conf, such as Ex. A value with a dollar sign needs
-#                            single quotes
+#   SYNOD_SETTINGS           the cluster's settings (docs/settings.md), such as 'evict=db=1 limit=shop/:1GiB'. The next `up`
+#                            applies those that you have changed, and restarts no node
+#   SYNOD_EVICT, SYNOD_REDIS_REDELIVER, SYNOD_REDIS_KEYSPACE_EVENTS
+#                            one setting each. They also work before `synod finish-upgrade`, but a change restarts the nodes
 #   SYNOD_REDIS_TIMEOUT      how long a Redis command waits for a majority
 #   ARCHIVE_DIR              the archive's directory. Create it first, because the archiver cannot write to one that
 #                            Docker creates
@@ -34,6 +33,7 @@ x-environment: &environment
   SYNOD_DEBUG_LISTEN: 0.0.0.0:7101
   SYNOD_DEBUG_ALLOW_REMOTE: "true"
   SYNOD_API_LISTEN: 0.0.0.0:7501 # for the client libraries, and the key browser of the web UI
+  SYNOD_INITIAL: settings # once the cluster has its own settings, `init` applies the next three variables
   # An empty variable counts as unset.
   SYNOD_EVICT: ${SYNOD_EVICT:-}
   SYNOD_REDIS_REDELIVER: ${SYNOD_REDIS_REDELIVER:-}
@@ -84,8 +84,10 @@ services:
 
   # Runs at every `up`, but initializes a cluster only once: it records the cluster's id in its own volume. If that volume
   # is lost, it takes the id from the name of the archive's newest subfolder, and fails if it may not look there.
+  # Then it applies the users and settings that have changed since its last run, so it takes back no command's change.
   init:
     <<: *command
+    environment: { <<: *environment, SETTINGS: "${SYNOD_SETTINGS:-}" }
     entrypoint:
       - sh
       - -ec
@@ -101,7 +103,27 @@ services:
               "and run 'docker compose down --volumes'." >&2
           fi
         fi
-        exec synod init --record=$$record --timeout=10m "$$@"
+        synod init --record=$$record --timeout=10m "$$@"
+
+        set -f
+        export SYNOD_TIMEOUT=1m
+        if [ -e /etc/synod/users ]; then
+          synod user apply /etc/synod/users --if-changed
+        elif [ -n "$$FIRST_USER" ]; then
+          users=$$(synod user list)
+          [ -n "$$users" ] || synod user add $$FIRST_USER
+        fi
+        # Before `synod finish-upgrade`, this fails, because SYNOD_SETTINGS would have no effect.
+        [ -z "$$SETTINGS" ] || synod settings >/dev/null
+        synod settings apply --if-changed --yes $$SETTINGS \
+          $${SYNOD_EVICT:+"evict=$$SYNOD_EVICT"} \
+          $${SYNOD_COUNT_DOWNTIME:+"count-downtime=$$SYNOD_COUNT_DOWNTIME"} \
+          $${SYNOD_REDIS_REDELIVER:+"redis-redeliver=$$SYNOD_REDIS_REDELIVER"} \
+          $${SYNOD_REDIS_FLUSH:+"redis-flush=$$SYNOD_REDIS_FLUSH"} \
+          $${SYNOD_REDIS_SCRIPTS:+"redis-scripts=$$SYNOD_REDIS_SCRIPTS"} \
+          $${SYNOD_REDIS_STEPS:+"redis-steps=$$SYNOD_REDIS_STEPS"} \
+          $${SYNOD_REDIS_BYTES:+"redis-bytes=$$SYNOD_REDIS_BYTES"} \
+          $${SYNOD_REDIS_KEYSPACE_EVENTS:+"redis-keyspace-events=$$SYNOD_REDIS_KEYSPACE_EVENTS"}
       - init
       - 1=synod-1:7001,2=synod-2:7001,3=synod-3:7001
     depends_on: [synod-1, synod-2, synod-3]

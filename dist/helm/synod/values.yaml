@@ -77,13 +77,17 @@ tls:
 # Lets the nodes run without required TLS. Every pod that can reach them can then read and write all keys.
 insecure: false
 
-# The name of a Secret whose key `users` is a users file. It needs TLS, and must give the user `admin` the admin right.
-# The chart's Jobs act as that user, and so does `synod` in a pod. Updating the Secret restarts no node.
-usersSecret: ""
-# The text of that file instead, as in --set-file users=FILE. Prefer `usersSecret`: this text is part of the release, so
-# `helm rollback` brings back the users and secrets that you have removed. To switch, use --set usersSecret=NAME,users=
-# Nodes that had users do not start without them, unless this is `false`. With redis.passwordSecret, they always have users.
+# The cluster's settings (docs/settings.md), as in {evict: [db=1], limit: ["shop/:1GiB"], redis-flush: "off"}. A Job applies
+# those that you have changed, and restarts no node. One that you delete here returns to its default.
+settings: {}
+
+# Optional: the text of a users file, as in --set-file users=FILE. Without one, manage the users with `synod user`. The file
+# needs TLS, and must give the user `admin` the admin right. The chart's Jobs act as that user, and so does `synod` in a pod.
+# Whenever the file changes, a Job replaces all users with those in it. The Job fails instead of bringing a removed one back.
 users: null
+# The name of a Secret whose key `users` has that file instead. Updating the Secret starts no Job, so also run
+# `synod user apply`. To switch, use --set usersSecret=NAME,users=
+usersSecret: ""
 
 api:
   # Serve the HTTP API on port 7501. If clients come through an Ingress, put its host name in env.SYNOD_HTTP_HOST.
@@ -94,20 +98,18 @@ redis:
   # of a client pod on one node.
   enabled: false
   # The name of a Secret with a password, with which Redis and Sentinel clients sign in WITHOUT TLS, as the user `default`.
-  # All other ports still need tls.secret. Unless you give a users file, that user has the rights `write` and `monitor`, and
-  # the only other user is `admin`: clients with other certificates are locked out. Your own file must have `default`.
+  # All other ports still need tls.secret. Unless you give a users file, that user has the rights `write` and `monitor`.
+  # Certificates other than the admin's then need `synod user add`. Your own file must have `default`.
   # To change the password, update the Secret, and run `kubectl rollout restart` on the StatefulSet. To require TLS of
   # Redis clients too, set env.SYNOD_REDIS_PLAINTEXT=false.
   passwordSecret: ""
   # The key of the password in that Secret.
   passwordKey: password
-  # The lists that are job queues, whose jobs return if a node fails while a worker fetches them: prefixes or databases.
-  # Empty: the default queues of Celery, Sidekiq and RQ, which are [celery, "queue:", "rq:queue:"]. [none]: no job returns.
+  # The settings redis-redeliver and redis-keyspace-events, in the same way as `evict` below.
   redeliver: []
-  # The keyspace events that subscribers get, in the letters of Redis' notify-keyspace-events, such as Ex. Empty: every change.
   keyspaceEvents: ""
 
-# The keys that are a cache, and may be deleted when memory runs short: prefixes or Redis databases, as in ["cache:", db=1].
+# The setting evict. Unlike `settings`, this also works before `synod finish-upgrade`, but a change restarts the pods.
 evict: []
 
 backup:

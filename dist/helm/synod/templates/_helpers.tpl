@@ -68,6 +68,39 @@ default no-secret write monitor
 {{ end -}}
 {{- end }}
 
+{{/* Not empty if the operator gives a users file, which the Job applies. */}}
+{{- define "synod.hasOwnUsers" -}}
+{{- if or .Values.users .Values.usersSecret }}true{{ end -}}
+{{- end }}
+
+{{/* The volume with the users file. */}}
+{{- define "synod.usersVolume" -}}
+name: users
+{{- if .Values.usersSecret }}
+secret:
+  secretName: {{ .Values.usersSecret | quote }}
+  defaultMode: 288 # 0440
+  items: [{ key: users, path: users }]
+{{- else }}
+configMap: { name: {{ include "synod.name" . }}-users }
+{{- end }}
+{{- end }}
+
+{{/* The value `env` as JSON, with the variables that other values stand for. */}}
+{{- define "synod.env" -}}
+{{- $env := deepCopy (.Values.env | default dict) }}
+{{- with join "," .Values.redis.redeliver }}
+{{- $_ := set $env "SYNOD_REDIS_REDELIVER" . }}
+{{- end }}
+{{- with .Values.redis.keyspaceEvents }}
+{{- $_ := set $env "SYNOD_REDIS_KEYSPACE_EVENTS" . }}
+{{- end }}
+{{- with join "," .Values.evict }}
+{{- $_ := set $env "SYNOD_EVICT" . }}
+{{- end }}
+{{- toJson $env }}
+{{- end }}
+
 {{/* The variables that let `synod` reach the cluster as an admin. */}}
 {{- define "synod.clientEnv" -}}
 - { name: SYNOD_ENDPOINTS, valueFrom: { configMapKeyRef: { name: {{ include "synod.name" . }}-nodes, key: endpoints } } }

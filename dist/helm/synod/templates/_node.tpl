@@ -67,10 +67,12 @@ containers:
       - { name: SYNOD_USERS, value: "off" }
       {{- end }}
       {{- include "synod.clientEnv" . | nindent 6 }}
-      {{- $env := deepCopy (.Values.env | default dict) }}
+      {{- $env := include "synod.env" . | fromJson }}
+      {{- /* Once the cluster has its own settings, the Job applies a changed value. The node would refuse to start with it. */}}
+      {{- $_ := set $env "SYNOD_INITIAL" (ternary "settings,users" "settings" (empty (include "synod.hasOwnUsers" .))) }}
       {{- if not (include "synod.requiresTls" .) }}
       {{- if not .Values.insecure }}
-      {{- fail "every pod could read and write all keys: set tls.secret, with tls.mode=require (docs/kubernetes.md, \"TLS and users\"), or accept that with --set insecure=true" }}
+      {{- fail "every pod could read and write all keys: set tls.secret, with tls.mode=require (docs/kubernetes.md, \"Certificates\"), or accept that with --set insecure=true" }}
       {{- end }}
       {{- $_ := set $env "SYNOD_INSECURE" true }}
       {{- end }}
@@ -84,15 +86,6 @@ containers:
       {{- if .Values.redis.passwordSecret }}
       {{- $_ := set $env "SYNOD_REDIS_PASSWORD_FILE" "/etc/synod/redis/password" }}
       {{- $_ := set $env "SYNOD_REDIS_PLAINTEXT" (dig "SYNOD_REDIS_PLAINTEXT" true $env) }}
-      {{- end }}
-      {{- with join "," .Values.redis.redeliver }}
-      {{- $_ := set $env "SYNOD_REDIS_REDELIVER" . }}
-      {{- end }}
-      {{- with .Values.redis.keyspaceEvents }}
-      {{- $_ := set $env "SYNOD_REDIS_KEYSPACE_EVENTS" . }}
-      {{- end }}
-      {{- with join "," .Values.evict }}
-      {{- $_ := set $env "SYNOD_EVICT" . }}
       {{- end }}
       {{- range $name, $value := $env }}
       - { name: {{ $name | quote }}, value: {{ include "synod.literal" $value }} }
@@ -119,14 +112,8 @@ volumes:
   {{- with .Values.tls.secret }}
   - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # 0440
   {{- end }}
-  {{- if .Values.usersSecret }}
-  - name: users
-    secret:
-      secretName: {{ .Values.usersSecret | quote }}
-      defaultMode: 288 # 0440
-      items: [{ key: users, path: users }]
-  {{- else if $hasUsers }}
-  - { name: users, configMap: { name: {{ include "synod.name" . }}-users } }
+  {{- if $hasUsers }}
+  - {{- include "synod.usersVolume" . | nindent 4 }}
   {{- end }}
   {{- if .Values.redis.passwordSecret }}
   - name: redis-password

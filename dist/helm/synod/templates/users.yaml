@@ -7,7 +7,7 @@
 {{- fail "redis.passwordSecret needs tls.secret and tls.mode=require, or the other ports would stay open" }}
 {{- end }}
 {{- if and $users (not (regexMatch `(^|[\r\n])[^#\w]*default['"]?\s` $users)) }}
-{{- fail "redis.passwordSecret needs the user default in the users file: run `synod user add default write monitor --no-secret`" }}
+{{- fail "redis.passwordSecret needs the user default in the users file: run `synod user add default write monitor --no-secret --users FILE`" }}
 {{- end }}
 {{- end }}
 {{- if .Values.usersSecret }}
@@ -20,7 +20,7 @@
 {{- end }}
 {{- else if kindIs "string" .Values.users }}
 {{- if not (trim .Values.users) }}
-{{- fail "the users file is empty: add a user, or turn authorization off with --set users=false" }}
+{{- fail "the users file is empty: add a user, or do without a file, with --set users=false" }}
 {{- end }}
 {{- if not (include "synod.requiresTls" .) }}
 {{- fail "users needs tls.secret and tls.mode=require, or anyone could connect as a node" }}
@@ -31,7 +31,7 @@
 {{- end }}
 {{- end }}
 {{- if $users }}
-# The file holds only hashes of secrets. Nodes reload it without a restart.
+# The file holds only hashes of secrets.
 apiVersion: v1
 kind: ConfigMap
 metadata:
