@@ -323,6 +323,8 @@ test-hosts:
 # Needs buildah, docker-compose, helm, kubectl, kube-apiserver, kube-controller-manager, etcd, curl, dpkg-dev, lintian,
 # debootstrap and systemd-nspawn.
 test-dist:
+	@[ "$$(git rev-parse --is-shallow-repository)" != false ] || \
+		CARGO="$(CARGO)" UPGRADE_FROM=$$(tail -n 1 tests/upgrade/releases | cut -d ' ' -f 2) tests/upgrade/build-releases
 	BUILT=$(BUILT) $(TEST) --test dist -- $(FILTER)
 
 test-release: release

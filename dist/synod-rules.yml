@@ -43,13 +43,17 @@ groups:
         expr: synod_quota_used_bytes / synod_quota_bytes > 0.8
         for: 5m
         annotations: { summary: "{{ $labels.instance }} is above 80% of the memory quota; run synod doctor" }
+      - alert: SynodPrefixNearLimit
+        expr: max by (job, scope) (synod_limit_used_bytes / synod_limit_bytes) > 0.8
+        for: 5m
+        annotations: { summary: "{{ $labels.scope }} in {{ $labels.job }} is above 80% of its limit; run synod du" }
       - alert: SynodMemoryNearlyFull
         expr: process_resident_memory_bytes / synod_memory_limit_bytes > 0.9
         for: 5m
         annotations: { summary: "{{ $labels.instance }} uses over 90% of its memory limit; raise the limit or lower --quota" }
       - alert: SynodRedisLimitReached
         expr: increase(synod_redis_limit_refusals_total[15m]) > 0
-        annotations: { summary: "{{ $labels.instance }} refused a Redis command or script at the limit of --{{ $labels.flag }}; run synod doctor" }
+        annotations: { summary: "{{ $labels.instance }} refused a Redis command or script at the limit of the setting {{ $labels.flag }}; run synod doctor" }
       - alert: SynodFrequentElections
         expr: changes(synod_ballot_round[30m]) > 6
         annotations: { summary: "{{ $labels.instance }} saw more than 6 elections in 30 minutes; run synod doctor" }
@@ -69,14 +73,10 @@ groups:
         # fires until two days after the nodes' next restart.
         expr: time() - max by (job) (max_over_time(synod_archive_timestamp_seconds[2d]) > 0) > 300
         annotations: { summary: "the archive of {{ $labels.job }} is more than 5 minutes behind, or has just had a gap; see the log of synod archive" }
-      - alert: SynodUsersDiffer
-        expr: count by (job) (count_values by (job) ("hash", synod_users_file_hash)) > 1
-        for: 2m
-        annotations: { summary: "the nodes of {{ $labels.job }} have different users files, so the most permissive one applies" }
       - alert: SynodFileRefused
         expr: synod_users_file_refused + synod_tls_files_refused > 0
         for: 2m
-        annotations: { summary: "{{ $labels.instance }} still uses old users or certificates; synod status shows why" }
+        annotations: { summary: "{{ $labels.instance }} has certificates or a users file that are not in force; synod status names the next step, such as synod user apply" }
       - alert: SynodCertificateExpiring
         # If your certificates are short-lived, lower the 30 days.
         expr: synod_certificate_expiry_timestamp_seconds > 0 and synod_certificate_expiry_timestamp_seconds - time() < 30 * 86400

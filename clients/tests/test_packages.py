@@ -125,7 +125,9 @@ def example(section: str, language: str) -> str:
 
 
 @contextlib.contextmanager
-def running(code: str, language: str, cluster: Cluster, tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
+def running(
+    code: str, language: str, cluster: Cluster, tmp_path: Path, **variables: str
+) -> Iterator[subprocess.Popen[str]]:
     if language == "python":
         command = [sys.executable, "-Bu", "-c", code]
     elif language == "js":
@@ -143,7 +145,7 @@ def running(code: str, language: str, cluster: Cluster, tmp_path: Path) -> Itera
         run("go", "build", "-buildvcs=false", cwd=tmp_path)
         command = [tmp_path / "app"]
 
-    env = ENVIRONMENT | {"SYNOD_URLS": cluster.urls(), "PYTHONPATH": str(ROOT / "clients/python/src")}
+    env = ENVIRONMENT | {"SYNOD_URLS": cluster.urls(), "PYTHONPATH": str(ROOT / "clients/python/src")} | variables
     with subprocess.Popen(command, cwd=tmp_path, env=env, stdout=subprocess.PIPE, text=True) as program:
         try:
             yield program

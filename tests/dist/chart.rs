@@ -3,6 +3,7 @@
 
 mod majority;
 mod release;
+mod upgrade;
 mod values;
 mod writer;
 
@@ -11,9 +12,8 @@ use crate::control_plane::{ControlPlane, NAMESPACE};
 use crate::hosts::Network;
 use crate::image::Image;
 use crate::kubelet::{IMAGE, Kubelet};
-use crate::procedure::fails;
 use crate::server::{check_password, redis};
-use crate::tools::{attempt, items, run, wait_until, write};
+use crate::tools::{items, run, wait_until, write};
 use release::{NODES, Release, UPGRADE, documented};
 use serde_json::json;
 use std::fs;
@@ -28,35 +28,44 @@ fn with_release(scenario: impl FnOnce(&mut Release<'_>, &Network)) {
     scenario(&mut release, &network);
 }
 
-/// Creates the certificates and their Secret, and a users file. Returns the secret of the user `shop`.
-fn prepare_credentials(release: &mut Release<'_>) -> String {
-    release.shell(&documented("certificates and users"));
+/// Creates the certificates and their Secret.
+fn prepare_certificates(release: &mut Release<'_>) {
+    release.shell(&documented("certificates"));
     release.shell(&documented("create or update the Secret"));
-    run(&mut release.plane.shell("synod user add shop write=cart/ --users users"))
 }
 
 /// Installs as the manual says, with further values and the user `guest`. Returns the secret of the user `shop`.
 fn install_secured(release: &mut Release<'_>, values: &str) -> String {
-    let secret = prepare_credentials(release);
-    release.shell("synod user add guest read --users users");
-    release.shell(&documented("create or update the Secret with the users"));
+    prepare_certificates(release);
     release.shell(&documented("install").replace("registry.example/synod:TAG", &format!("{IMAGE},{values}")));
-    release.synod("synod-1", "put cart/end end");
-    secret
+    release.shell(&documented("add a user on Kubernetes"));
+    release.synod("synod-1", "user add guest read");
+    release.synod("synod-1", "put shop/end end");
+    release.shell("cat shop.secret")
 }
 
-/// Removes the user `guest`, and rolls back to the release that had that user. The pods get the file when they restart.
-fn remove_a_user_and_roll_back(release: &mut Release<'_>) {
-    release.shell("synod user remove guest --users users");
-    release.shell(&documented("create or update the Secret with the users"));
-    release.upgrade("backup.keep=3");
+fn has_setting(release: &Release<'_>, setting: &str) -> bool {
+    release.synod("synod-0", "settings").lines().any(|line| line == setting)
+}
+
+/// A Job applies a value, and takes it back in a rollback. It leaves alone what a command has changed.
+fn change_a_setting_and_roll_back(release: &mut Release<'_>) {
+    release.wait_until_applied();
+    let before = release.ids(&[0, 1, 2]);
+    release.synod("synod-0", "settings set redis-flush=off");
+    release.shell(&documented("change a setting on Kubernetes"));
+    assert!(has_setting(release, "limit=shop/:100MiB"));
+    release.apply_fails(&format!("{UPGRADE} --set settings.redis-bytes=1"), "redis-bytes");
+
     release.shell("helm rollback synod 1");
+    release.wait_until_applied();
+    assert!(has_setting(release, "limit=") && has_setting(release, "redis-flush=off"));
+    assert_eq!(release.ids(&[0, 1, 2]), before, "no pod restarts");
 }
 
 fn check_ports(release: &Release<'_>) {
     let log = release.kubelet.pods["synod-2"].container.log();
-    for part in [" node 3 ", "127.0.0.1:7101 (debug)", ":7201 (Redis)", ":7301 (Sentinel)", "TLS required; users from"]
-    {
+    for part in [" node 3 ", "127.0.0.1:7101 (debug)", ":7201 (Redis)", ":7301 (Sentinel)", "TLS required"] {
         assert!(log.contains(part), "{part}");
     }
     let service = release.plane.get("api/v1", "services/synod-client");
@@ -69,7 +78,7 @@ fn check_ports(release: &Release<'_>) {
         let name = format!("{}:{port}", labels[..length].join("."));
         let reply = run(&mut release.plane.shell(&format!(
             "curl -sSf --noproxy '*' --cacert {admin}/ca.crt --cert {admin}/tls.crt --key {admin}/tls.key \
-             --resolve {name}:{ip} https://{name}/v1/keys/cart/end"
+             --resolve {name}:{ip} https://{name}/v1/keys/shop/end"
         )));
         assert!(reply.contains(r#""value":"end""#), "{reply}");
     }
@@ -85,7 +94,7 @@ fn drain_and_replace_a_machine(release: &mut Release<'_>) {
     release.wait_for_pods(3, 3, 2);
     release.shell(&documented("replace a pod whose machine is dead").replace("synod-N", "synod-1"));
     assert_ne!(release.kubelet.directory_of("data-synod-1"), volume);
-    assert_eq!(release.synod("synod-1", "get cart/end"), "end");
+    assert_eq!(release.synod("synod-1", "get shop/end"), "end");
 }
 
 fn restart(release: &mut Release<'_>) {
@@ -132,21 +141,15 @@ fn restore_scheduled_backup(release: &mut Release<'_>) {
     assert_eq!(release.shell("kubectl exec synod-0 -- ls /var/lib/synod"), "data");
     let file = release.shell("kubectl exec synod-backup -- ls /backups");
     release.shell(&documented("fetch a backup").replace("FILE", &file));
-    restore(release, 2);
+    release.refused(&documented("restore"), "guest");
+    restore(release, "users", 2);
 }
 
-fn restore(release: &mut Release<'_>, keys: u8) {
-    let output = release.shell(&documented("restore"));
+/// `users`: the file with the users, or nothing.
+fn restore(release: &mut Release<'_>, users: &str, keys: u8) {
+    let output = release.shell(&format!("users={users}\n{}", documented("restore")));
     assert!(output.ends_with(&format!("the backup has {keys} keys, and the cluster has {keys}")));
     release.roll_out(3);
-}
-
-/// An empty users file is refused, with advice on how to turn users off. This follows that advice.
-fn turn_users_off(release: &mut Release<'_>) {
-    let refusal = release.refused(&format!("{UPGRADE} --set usersSecret=,users="), "the users file is empty");
-    release.upgrade(&format!("usersSecret=,{}", refusal.rsplit_once("--set ").unwrap().1));
-    release.roll_out(3);
-    assert!(release.kubelet.pods.values().all(|pod| pod.container.log().contains("TLS required; users off")));
 }
 
 #[test]
@@ -158,9 +161,8 @@ fn a_release_with_tls_and_users_restarts_scales_and_is_restored_and_salvaged() {
         check_ports(release);
 
         let writer = Writer::start(&release.kubelet, network, &secret);
-        remove_a_user_and_roll_back(release);
+        change_a_setting_and_roll_back(release);
         restart(release);
-        release.shell(&documented("put the users in force"));
         drain_and_replace_a_machine(release);
         grow_and_shrink(release);
         let writes = writer.finish();
@@ -169,19 +171,23 @@ fn a_release_with_tls_and_users_restarts_scales_and_is_restored_and_salvaged() {
 
         release.shell("kubectl create job backup-now --from=cronjob/synod-backup");
         release.wait_for_jobs();
-        release.synod("synod-1", "del cart/count");
+        release.synod("synod-1", "del shop/count");
+        release.synod("synod-1", "user remove guest");
+        release.shell("kubectl exec synod-0 -- synod user list --file >users");
         restore_scheduled_backup(release);
-        assert_eq!(release.synod("synod-2", "get cart/count"), writes.to_string());
+        release.wait_until_applied();
+        assert!(!release.synod("synod-2", "user list").contains("guest") && has_setting(release, "redis-flush=off"));
+        assert_eq!(release.synod("synod-2", "get shop/count"), writes.to_string());
         release.refused(&documented("restore"), "stop the nodes first");
 
-        release.synod("synod-1", "put cart/later 1");
+        release.synod("synod-1", "put shop/later 1");
         release.synod("synod-1", "verify");
         release.lose_volumes(&[0, 2]);
         release.shell("rm backup.snap");
         release.shell(&documented("stop the nodes"));
         release.shell(&documented("salvage"));
-        restore(release, 3);
-        turn_users_off(release);
+        release.shell("synod inspect --users synod-1 >surviving-users");
+        restore(release, "surviving-users", 3);
     });
 }
 
@@ -203,8 +209,7 @@ fn release_with_a_redis_password_is_archived() {
     with_release(|release, _| {
         let password = "a \"long\" $(POD_NAME) pässword";
         write(&release.plane.directory().join("password"), format!("{password}\n"));
-        release.shell(&documented("certificates and users"));
-        release.shell(&documented("create or update the Secret"));
+        prepare_certificates(release);
         release.shell(&documented("install with a Redis password").replace("registry.example/synod", IMAGE));
         release.roll_out(3);
         release.wait_for_jobs();
@@ -212,105 +217,13 @@ fn release_with_a_redis_password_is_archived() {
         check_password(&release.plane.host, node, password);
         assert_eq!(redis(&release.plane.host, node, 7301, &[&["AUTH", password], &["PING"]]), ["+OK", "+PONG"]);
         release.refused(&format!("synod --endpoints {}:7001 get color", node.ip()), "need TLS");
+
+        // The chart's own users file takes no user away at a later upgrade.
+        release.shell(&documented("add a user on Kubernetes"));
+        release.shell(&documented("change a setting on Kubernetes"));
+        assert!(release.synod("synod-0", "user list").contains("shop"));
         archive_and_salvage(release);
     });
-}
-
-fn pass_a_bad_image(release: &mut Release<'_>) {
-    let before = release.ids(&[0, 1]);
-    for repair in [&format!("{UPGRADE} --set image={IMAGE}:2"), "helm rollback synod"] {
-        release.upgrade("image=localhost/typo");
-        release.wait_for_pods(3, 1, 2);
-        release.shell(repair);
-        release.roll_out(3);
-    }
-    assert_eq!(release.ids(&[0, 1]), before);
-}
-
-fn upgrade_while_a_pod_is_down(release: &mut Release<'_>) {
-    release.take_pod_down();
-    let before = release.ids(&[1, 2]);
-    let reason = "another node is not ready (synod-0)";
-    release.refused(&format!("{UPGRADE} --set memory=2Gi"), reason);
-    release.upgrade("backup.keep=3");
-    release.upgrade("updateStrategy=OnDelete,memory=2Gi");
-    release.refused(&format!("{UPGRADE} --set updateStrategy=RollingUpdate"), reason);
-    assert_eq!(release.ids(&[1, 2]), before);
-
-    release.kubelet.pending.clear();
-    release.shell(&documented("update the pod that is down first"));
-    release.roll_out(3);
-}
-
-/// Helm has no part in this update.
-fn restart_while_a_pod_is_down(release: &mut Release<'_>) {
-    release.upgrade("admissionPolicy=true");
-    release.take_pod_down();
-    let before = release.ids(&[1, 2]);
-    let denial = "grep 'the rolling update waits'";
-    release.shell(&format!(
-        "until kubectl delete pod synod-2 --dry-run=server --kubeconfig manager-kubeconfig 2>&1 | {denial}; do sleep 0.3; done
-        kubectl rollout restart statefulset/synod
-        until kubectl get events | {denial}; do sleep 0.3; done"
-    ));
-    assert_eq!(release.ids(&[1, 2]), before);
-    release.kubelet.pending.clear();
-    release.roll_out(3);
-}
-
-#[test]
-fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
-    with_release(|release, network| {
-        if !values::export_released_chart(release.plane.directory()) {
-            return;
-        }
-        let secret = prepare_credentials(release);
-        let values = format!("image={IMAGE},tls.secret=synod-tls,minReadySeconds=1");
-        release.shell(&format!("helm install synod ./released --wait --set {values} --set-file users=users"));
-        release.synod("synod-1", "put cart/end end");
-        release.wait_for_jobs();
-        let writer = Writer::start(&release.kubelet, network, &secret);
-        release.upgrade(&format!("image={IMAGE}:2"));
-        let manifest = release.shell("helm get manifest synod");
-        assert!(!manifest.contains("synod init"));
-        release.roll_out(3);
-        release.wait_for_jobs();
-
-        // The changelog's step moves the users out of the release.
-        release.shell(&documented("create or update the Secret with the users"));
-        release.upgrade("usersSecret=synod-users,users=");
-        release.roll_out(3);
-        release.shell(&documented("put the users in force"));
-
-        pass_a_bad_image(release);
-        upgrade_while_a_pod_is_down(release);
-        restart_while_a_pod_is_down(release);
-        assert!(writer.finish() > 0);
-        release.synod("synod-0", "verify");
-
-        // The released chart has marked the init volume. So a new installation on empty volumes must not initialize a
-        // cluster.
-        uninstall(release, &format!("-l {NODES}"));
-        release.shell(&format!("helm install {}", plain(IMAGE)));
-        release.assert_unfounded();
-    });
-}
-
-#[test]
-fn open_release_is_upgraded_only_with_insecure() {
-    let Some(network) = Network::create() else { return };
-    let plane = ControlPlane::start(network.add_host(1));
-    if !values::export_released_chart(plane.directory()) {
-        return;
-    }
-    let manifest = || run(&mut plane.shell("helm get manifest synod"));
-    run(&mut plane.shell("helm install synod ./released --set image=old"));
-    let before = manifest();
-
-    fails(attempt(&mut plane.shell(&format!("{UPGRADE} --set image=new"))), "--set insecure=true");
-    assert_eq!(manifest(), before);
-    run(&mut plane.shell(&format!("{UPGRADE} --set image=new,insecure=true")));
-    assert!(manifest().contains("SYNOD_INSECURE"));
 }
 
 /// The arguments of `helm install` or `helm template` for a release without TLS.
@@ -369,6 +282,7 @@ fn an_upgrade_does_not_renew_a_job_that_has_failed() {
     shell(&format!("helm install {}", plain("first")));
     assert!(founds_after_upgrade("second"));
     let deadline = shell("kubectl get jobs -o 'jsonpath={.items[*].spec.activeDeadlineSeconds}'");
+    shell("kubectl delete jobs -l app.kubernetes.io/component=apply");
     shell(
         r#"kubectl patch $(kubectl get jobs -o name) -p '{"spec": {"activeDeadlineSeconds": 1}}'
         kubectl wait --for=condition=Failed --timeout=2m jobs --all"#,
@@ -417,6 +331,6 @@ fn a_cluster_is_founded_only_once() {
         release.shell(&format!("helm install --wait --wait-for-jobs {},maintenance=true", plain(IMAGE)));
         release.shell(&format!("helm template -s templates/init.yaml {} | kubectl apply -f -", plain(IMAGE)));
         release.wait_for_jobs();
-        restore(release, 1);
+        restore(release, "", 1);
     });
 }

@@ -1,6 +1,7 @@
 //! `dist/compose.yaml` and the documented procedures. Not here: what stands in for Docker (`engine.rs`).
 
 mod password;
+mod upgrade;
 
 use crate::archive;
 use crate::container::{Container, volume};
@@ -10,7 +11,7 @@ use crate::http::Request;
 use crate::image::Image;
 use crate::procedure::{documented, fails, succeeds};
 use crate::server::{Server, redis};
-use crate::tools::{REPOSITORY, items, released_files, run, wait_until};
+use crate::tools::{REPOSITORY, items, run, wait_until};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -21,6 +22,10 @@ const CLIENT: &str = "docker compose run --rm --no-deps -T client --timeout 60s"
 
 fn synod(engine: &mut Engine<'_>, words: &str) -> String {
     succeeds(engine.run(&format!("{CLIENT} {words}")))
+}
+
+fn has_setting(engine: &mut Engine<'_>, setting: &str) -> bool {
+    synod(engine, "settings").lines().any(|line| line == setting)
 }
 
 /// Starts the cluster of the file that this block of the manual chooses.
@@ -89,8 +94,8 @@ fn assert_is_private(engine: &Engine<'_>, file: &str) {
     assert_eq!(engine.path(file).metadata().unwrap().mode() & 0o777, 0o600, "{file}");
 }
 
-/// The cluster must have two keys.
-fn back_up_and_restore(engine: &mut Engine<'_>) {
+/// The cluster must have two keys. `users` is the file with its users, or nothing.
+fn back_up_and_restore(engine: &mut Engine<'_>, users: &str) {
     // A backup takes none of a node's memory: it runs in another container, and temporary files are on disk.
     assert!(engine.running.values().all(|node| node.service["tmpfs"].is_null()));
     succeeds(engine.run("docker compose stop synod-1"));
@@ -101,7 +106,7 @@ fn back_up_and_restore(engine: &mut Engine<'_>) {
     fails(engine.run(&format!("backup=mnday.snap\n{restore}")), "mnday.snap");
     assert_eq!(engine.running.len(), 2, "the procedure went on after an error");
     lose_all_data(engine);
-    assert!(succeeds(engine.run(&format!("backup=monday.snap\n{restore}"))).contains("2 of 2 keys"));
+    assert!(succeeds(engine.run(&format!("backup=monday.snap users={users}\n{restore}"))).contains("2 of 2 keys"));
 }
 
 /// Adds a documented service and its volumes to a file.
@@ -149,7 +154,7 @@ fn the_cluster_is_founded_once_is_restored_and_grows() {
         let request = Request::new("GET /v1/keys/color").version_1_0().host(format!("127.0.0.1:{port}"));
         assert!(browse(&engine, &machine, port, &request).1.contains("blue"), "the libraries' default address");
     }
-    back_up_and_restore(&mut engine);
+    back_up_and_restore(&mut engine, "");
     synod(&mut engine, "del color");
     let export = documented("export keys from a backup with Compose").replace("app/", "color");
     succeeds(engine.run(&format!("backup=monday.snap\n{export}")));
@@ -218,31 +223,4 @@ fn an_archive_repairs_a_mistake_and_the_loss_of_all_volumes() {
     let before = synod(&mut engine, "list --count");
     succeeds(engine.run(documented("import a dump with Compose")));
     assert_ne!(synod(&mut engine, "list --count"), before);
-}
-
-#[test]
-fn a_released_installation_is_upgraded_and_never_founded_again() {
-    let Some(network) = Network::create() else { return };
-    let Some(released) = released_files() else { return };
-    let image = Image::get();
-    let mut engine = Engine::new(&network, &image);
-    engine.copy(released.path(), OPEN_FILE);
-    fails(
-        engine.run(&format!("export COMPOSE_FILE={OPEN_FILE}; docker compose run --rm synod-1 synodd")),
-        "SYNOD_INSECURE",
-    );
-    // The image has the current programs, so the released file needs the changelog's step from the beginning.
-    engine.edit(OPEN_FILE, "  SYNOD_JOIN:", "  SYNOD_INSECURE: \"true\"\n  SYNOD_JOIN:");
-    succeeds(engine.run("docker compose up --wait"));
-    engine.copy(Path::new(REPOSITORY), OPEN_FILE);
-    synod(&mut engine, "put color blue");
-    let upgrade = format!("export SYNOD_IMAGE=synod:2\n{}", documented("upgrade with Compose"));
-
-    let impatient = upgrade.replace("--timeout 5m", "--timeout 1s");
-    fails(engine.run(&format!("docker compose stop synod-3\n{impatient}")), "not ready: node ");
-    assert_eq!(engine.starts, 3);
-    succeeds(engine.run(&format!("docker compose up --wait synod-3\n{upgrade}")));
-    assert_eq!(engine.starts, 6);
-    assert_eq!(synod(&mut engine, "get color"), "blue\n");
-    lose_all_data(&mut engine);
 }

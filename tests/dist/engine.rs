@@ -55,9 +55,7 @@ impl<'a> Engine<'a> {
             starts: 0,
             directory,
         };
-        for file in [OPEN_FILE, PASSWORD_FILE] {
-            engine.copy(Path::new(REPOSITORY), file);
-        }
+        engine.copy_files(Path::new(REPOSITORY));
         engine
     }
 
@@ -65,8 +63,11 @@ impl<'a> Engine<'a> {
         self.directory.path().join(file)
     }
 
-    pub(crate) fn copy(&self, repository: &Path, file: &str) {
-        write(&self.path(file), fs::read(repository.join(file)).unwrap());
+    /// Takes both Compose files from `repository`.
+    pub(crate) fn copy_files(&self, repository: &Path) {
+        for file in [OPEN_FILE, PASSWORD_FILE] {
+            write(&self.path(file), fs::read(repository.join(file)).unwrap());
+        }
     }
 
     /// Replaces a text in a file.
@@ -213,9 +214,7 @@ impl<'a> Engine<'a> {
     fn stop(&mut self, name: &str) {
         if let Some(Running { mut container, .. }) = self.running.remove(name) {
             // A node that is still starting would not handle SIGTERM yet.
-            poll("the node listens", || {
-                container.spec().command != ["synodd"] || container.log().contains("listening on")
-            });
+            poll("the node listens", || !name.starts_with("synod-") || container.log().contains("listening on"));
             let code = container.terminate();
             let has_no_cluster = name == "archive" && container.log().contains("has stalled");
             assert!(code == 0 || (code == 3 && has_no_cluster), "{name} has exited with {code}");
@@ -241,7 +240,8 @@ impl<'a> Engine<'a> {
 
     /// `command`: the words after the service's name in `run`.
     fn spec(&self, service: &Value, command: &[&str]) -> Spec {
-        let mut spec = self.image.spec(service["hostname"].as_str().unwrap_or("0123456789ab"));
+        let mut spec =
+            self.image.spec_of(text(&service["image"]), service["hostname"].as_str().unwrap_or("0123456789ab"));
         let command = match command {
             [] => strings(&service["command"]),
             given => given.iter().map(|word| word.to_string()).collect(),

@@ -5,13 +5,15 @@ use crate::container::{Container, Names, PATH, Spec, volume};
 use crate::hosts::Network;
 use crate::procedure::documented;
 use crate::server::redis;
-use crate::tools::{REPOSITORY, attempt, make_root, poll, programs, run, strings, text, wait_until, write};
+use crate::tools::{
+    REPOSITORY, attempt, make_root, poll, programs, released_programs, run, strings, text, wait_until, write,
+};
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use tempfile::TempDir;
 
 const CARGO: &str = r#"#!/bin/sh -e
@@ -21,11 +23,16 @@ install -d target/release
 ln /programs/synod /programs/synodd target/release
 "#;
 
+/// The tag of the image that has the programs of the last release.
+pub(crate) const RELEASED_TAG: &str = "released";
+
 pub(crate) struct Image {
     /// Its files.
     pub(crate) root: PathBuf,
     /// Its user, variables, command and health check.
     pub(crate) config: Value,
+    /// The files of the image with [`RELEASED_TAG`].
+    released_root: OnceLock<PathBuf>,
     directory: TempDir,
 }
 
@@ -82,7 +89,26 @@ impl Image {
         run(buildah(path, &build).arg(dockerfile).arg(REPOSITORY));
         step(&format!("from {policy} --pull-never --name synod localhost/synod"));
         let inspected: Value = serde_json::from_str(&step("inspect --type image localhost/synod")).unwrap();
-        Image { root: step("mount synod").into(), config: inspected["Docker"]["config"].clone(), directory }
+        let config = inspected["Docker"]["config"].clone();
+        Image { root: step("mount synod").into(), config, released_root: OnceLock::new(), directory }
+    }
+
+    /// Like [`Image::spec`], for the image with this name and tag.
+    pub(crate) fn spec_of(&self, image: &str, host_name: &str) -> Spec {
+        let mut spec = self.spec(host_name);
+        if image.ends_with(RELEASED_TAG) {
+            spec.root = self.released_root.get_or_init(|| self.copy_with_released_programs()).clone();
+        }
+        spec
+    }
+
+    fn copy_with_released_programs(&self) -> PathBuf {
+        let root = self.directory.path().join("released");
+        run(Command::new("cp").arg("-a").arg(&self.root).arg(&root));
+        for name in ["synod", "synodd"] {
+            fs::copy(released_programs().join(name), root.join("usr/local/bin").join(name)).unwrap();
+        }
+        root
     }
 
     /// What `docker run` would start without further options.

@@ -41,8 +41,10 @@ pub(crate) struct Kubelet<'a> {
     pub(crate) pending: BTreeSet<String>,
     /// The ids of the pods on dead machines. No kubelet confirms their deletion.
     dead: Vec<Value>,
-    /// The output of the Job's pod that finished last.
+    /// The output of the Job's pod that finished last, apart from those that apply users and settings.
     pub(crate) job_log: String,
+    /// While this is `Some`, a Job's pod may fail, and leaves its output here.
+    pub(crate) expected_failure: Option<String>,
 }
 
 /// The pod's names in the DNS: its own, and that of its service. Only a service with `publishNotReadyAddresses` would
@@ -63,6 +65,11 @@ fn script_of(command: &Command) -> String {
     format!("exec env -i {} \"$@\"\n", quoted.join(" "))
 }
 
+/// Whether this Job or pod is the one that applies the users and settings.
+pub(crate) fn applies_values(object: &Value) -> bool {
+    object["metadata"]["labels"]["app.kubernetes.io/component"] == "apply"
+}
+
 fn path_of(name: &str) -> String {
     format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}")
 }
@@ -79,6 +86,7 @@ impl<'a> Kubelet<'a> {
             pending: BTreeSet::new(),
             dead: Vec::new(),
             job_log: String::new(),
+            expected_failure: None,
         }
     }
 
@@ -124,9 +132,13 @@ impl<'a> Kubelet<'a> {
                 return true;
             };
             assert!(pod.is_of_a_job(), "{name} exited with {code}");
-            assert_eq!(code, 0, "the exit code of {name}");
-            self.job_log = pod.container.log();
-            let patch = json!({"status": {"phase": "Succeeded"}});
+            if code != 0 {
+                assert!(self.expected_failure.is_some(), "{name} exited with {code}");
+                self.expected_failure = Some(pod.container.log());
+            } else if !applies_values(&pod.object) {
+                self.job_log = pod.container.log();
+            }
+            let patch = json!({"status": {"phase": if code == 0 { "Succeeded" } else { "Failed" }}});
             self.plane.call("PATCH", &(path_of(name) + "/status"), &patch);
             false
         });
@@ -236,7 +248,7 @@ impl<'a> Kubelet<'a> {
 
     fn spec_of(&self, name: &str, pod: &Value) -> Spec {
         let container = &pod["spec"]["containers"][0];
-        let mut spec = self.image.spec(name);
+        let mut spec = self.image.spec_of(text(&container["image"]), name);
         for key in ["runAsUser", "runAsGroup", "fsGroup"] {
             assert_eq!(pod["spec"]["securityContext"][key], spec.user);
         }

@@ -95,9 +95,14 @@ impl Drop for Machine {
 
 /// Packages the programs with the files of `repository`. Returns the package, which is in `directory`.
 pub(crate) fn build_package(repository: &Path, directory: &Path) -> PathBuf {
+    build_package_of(&programs(), repository, directory)
+}
+
+/// The same with the programs in `built`.
+pub(crate) fn build_package_of(built: &Path, repository: &Path, directory: &Path) -> PathBuf {
     let mut make = Command::new("make");
     make.current_dir(repository).args(["deb-file", "DEB_GZIP_LEVEL=1"]);
-    make.arg(format!("BUILT={}", programs().display()));
+    make.arg(format!("BUILT={}", built.display()));
     run(make.arg(format!("DEB_DIR={}", directory.display())));
     let mut files = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
     files.find(|file| file.extension().is_some_and(|extension| extension == "deb")).unwrap()

@@ -1,9 +1,9 @@
 //! The documented procedures for a cluster under systemd, on booted machines with the Debian package.
 
 use crate::hosts::Network;
-use crate::machine::{Machine, build_package};
+use crate::machine::{Machine, build_package, build_package_of};
 use crate::procedure::{Procedure, documented, fails, succeeds};
-use crate::tools::{REPOSITORY, released_files, wait_until, write};
+use crate::tools::{REPOSITORY, released_files, released_programs, wait_until, write};
 use std::fs;
 use std::path::Path;
 
@@ -70,7 +70,6 @@ fn a_secured_cluster_is_founded_once_gets_a_new_ca_grows_and_is_restored() {
     build_package(Path::new(REPOSITORY), directory.path());
     let mut site = Site::new(&network, directory.path(), 4);
     site.machine(1).ok(&format!("synod certs init certs --nodes {MEMBERS},4=10.0.0.4:7001"));
-    site.machine(1).ok("synod user add admin admin --no-secret --users users");
     site.settings += documented("the admin's certificate, for synod");
     let secure = documented("secure a node");
     let found = documented("initialize the cluster, once");
@@ -79,7 +78,7 @@ fn a_secured_cluster_is_founded_once_gets_a_new_ca_grows_and_is_restored() {
         wait_until("the start was reported", || site.run(id, "test -e /run/synodd-$id/started").0 == 0);
     }
     assert!(succeeds(site.run(1, found)).contains("the store is empty"));
-    succeeds(site.run(1, "synod put a 1 && synod put b 2 && synod backup monday.snap"));
+    succeeds(site.run(1, "synod user add guest read && synod put a 1 && synod put b 2 && synod backup monday.snap"));
     succeeds(site.run(1, found));
 
     succeeds(site.run(1, documented("let the backups use TLS")));
@@ -97,8 +96,9 @@ fn a_secured_cluster_is_founded_once_gets_a_new_ca_grows_and_is_restored() {
     let starts = site.starts();
     succeeds(site.run(4, &[secure, documented("add a node, on its machine")].concat()));
     assert_eq!(site.starts()[..3], starts[..3]);
-    assert!(!site.machine(4).wait_for_line("info", "TLS required").contains("users off"));
+    site.machine(4).wait_for_line("info", "TLS required");
 
+    succeeds(site.run(1, "synod user remove guest && synod user list --file >users"));
     site.lose_all_data();
     fails(site.run(1, found), "synod init --restored");
     restore(&mut site);
@@ -132,17 +132,20 @@ fn restore(site: &mut Site) {
     assert_eq!(site.machine(1).node_property("ActiveState"), "active", "the procedure went on after an error");
     site.settings += "backup=monday.snap\n";
     fails(site.run(1, finish), "empty");
+    fails(site.run(1, restore), "guest");
+    site.settings += "users=users\n";
 
     // The third machine is new, and systemd has not created the state directory there.
     site.machine(3).ok("systemctl stop synodd@3; rm -r /var/lib/private /var/lib/synod");
     site.run_on_three(restore);
     site.run_on_three("systemctl enable --now synodd@$id");
     assert!(succeeds(site.run(1, finish)).contains("2 of 2 keys"));
+    assert!(!succeeds(site.run(1, "synod user list")).contains("guest"));
     fails(site.run(1, &format!("synod del a\n{finish}")), "1 of 2 keys");
 }
 
 #[test]
-fn a_released_installation_is_upgraded_without_losing_the_majority() {
+fn an_open_installation_is_upgraded_without_losing_the_majority() {
     let Some(network) = Network::create() else { return };
     let Some(released) = released_files() else { return };
     let directory = tempfile::tempdir().unwrap();
@@ -185,4 +188,47 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
     assert!(order.lines().count() == 6 && (1..=3).all(is_alone), "{order}");
     assert_eq!(succeeds(site.run(2, "synod get color")), "blue\n");
     site.lose_all_data();
+}
+
+#[test]
+fn released_installation_with_users_is_upgraded_and_rolled_back() {
+    let Some(network) = Network::create() else { return };
+    let Some(released) = released_files() else { return };
+    let directory = tempfile::tempdir().unwrap();
+    build_package_of(&released_programs(), released.path(), directory.path());
+    let mut site = Site::new(&network, directory.path(), 3);
+    site.machine(1).ok(&format!(
+        "synod certs init certs --nodes {MEMBERS}
+        synod user add admin admin --no-secret --users users
+        synod user add guest read --users users >guest.secret; chmod 600 guest.secret"
+    ));
+    site.settings += documented("the admin's certificate, for synod");
+    let files = "install -m 644 users /etc/synod/users
+        printf '%s\\n' SYNOD_USERS=/etc/synod/users SYNOD_EVICT=db=1 >>/etc/synod/synodd.env\n";
+    site.run_on_three(&[files, documented("secure a node"), documented("start a node, on every machine")].concat());
+    succeeds(site.run(1, documented("initialize the cluster, once")));
+    succeeds(site.run(1, "synod put color blue"));
+    let as_guest = "SYNOD_SECRET_FILE=guest.secret synod --endpoints 10.0.0.3:7001 get color";
+
+    site.machine(1).ok("mkdir old new; mv synod_*.deb old");
+    build_package(Path::new(REPOSITORY), &directory.path().join("new"));
+    let upgrade = documented("upgrade a node, on every machine");
+    let roll_back = upgrade.replace("apt install", "apt install --yes --allow-downgrades");
+    for (folder, commands) in [("new", upgrade), ("old", &roll_back), ("new", upgrade)] {
+        site.run_on_three(&format!("cd {folder}\n{commands}"));
+        assert_eq!(succeeds(site.run(1, as_guest)), "blue\n");
+    }
+    succeeds(site.run(1, "synod finish-upgrade"));
+
+    // Node 3 misses the removal, and its file still has the user.
+    site.machine(3).ok("systemctl stop synodd@3");
+    succeeds(site.run(1, "synod user remove guest"));
+    succeeds(site.run(3, "systemctl start synodd@3 && synod ready --all"));
+    fails(site.run(1, as_guest), "secret");
+
+    site.run_on_three(
+        "sed -i -e /^SYNOD_USERS=/d -e /^SYNOD_EVICT=/d /etc/synod/synodd.env; /usr/share/synod/restart-node $id",
+    );
+    fails(site.run(1, as_guest), "secret");
+    assert!(succeeds(site.run(1, "synod settings")).contains("evict=db=1\n"));
 }

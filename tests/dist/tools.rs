@@ -21,6 +21,13 @@ pub(crate) fn programs() -> PathBuf {
     }
 }
 
+/// The directory with the programs of the last release, which `make test-dist` compiles.
+pub(crate) fn released_programs() -> PathBuf {
+    let directory = Path::new(REPOSITORY).join("target/releases").join(RELEASED);
+    assert!(directory.exists(), "{} is missing: run `make test-dist`", directory.display());
+    directory
+}
+
 /// The files of the last release. `None`, after a message: the history is missing, and the test must be skipped.
 pub(crate) fn released_files() -> Option<tempfile::TempDir> {
     let directory = tempfile::tempdir().unwrap();

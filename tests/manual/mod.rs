@@ -9,6 +9,7 @@ mod help;
 mod invariants;
 mod live_move;
 mod opentofu;
+mod own_prefix;
 mod procedures;
 mod protocol_md;
 mod readme;

@@ -82,10 +82,15 @@ fn a_removed_node_that_still_runs_reports_no_member_as_unreachable() {
 
 #[test]
 #[ignore = "needs promtool: make test-promtool"]
-fn users_files_are_compared_within_each_cluster() {
-    let nodes = [("synod", 1, "1x9"), ("synod", 2, "1x9"), ("synod-eu", 1, "2x9"), ("synod-eu", 2, "3x9")];
-    let input = nodes.map(|(job, node, hash)| series("synod_users_file_hash", job, node, hash));
-    assert_firing(&input, "30m", &[("SynodUsersDiffer", "synod-eu")]);
+fn each_prefix_is_compared_with_its_own_limit() {
+    let input = |used| {
+        [("shop/", used, "100x9"), ("db=2", "500x9", "1000x9")].map(|(scope, used, limit)| {
+            let metrics = [("synod_limit_used_bytes", used), ("synod_limit_bytes", limit)];
+            metrics.map(|(name, values)| series(&format!(r#"{name} scope="{scope}""#), "synod", 1, values))
+        })
+    };
+    assert_firing(input("81x9").as_flattened(), "30m", &[("SynodPrefixNearLimit", "synod")]);
+    assert_firing(input("75x9").as_flattened(), "30m", &[]);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod security;
 mod stored;
 #[path = "../support/mod.rs"]
 mod support;
+mod users_and_settings;
 
 use builds::{Build, Release};
 use queue::Queue;

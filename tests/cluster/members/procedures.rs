@@ -14,7 +14,7 @@ fn launch(operator: &mut Operator, ids: &[u16]) {
         pair.unwrap_or_else(|| panic!("no {flag} in {command}"))[1]
     };
     assert_eq!((words[0], value("--id"), value("--advertise")), ("synodd", "4", "db4:7001"));
-    assert_eq!((value("--tls-ca"), value("--users")), ("tls/ca.crt", "users"));
+    assert_eq!(value("--tls-ca"), "tls/ca.crt");
     assert_eq!(value("--join"), "1=db1:7001,2=db2:7001,3=db3:7001");
     operator.cluster.set_uses_join(true);
     operator.launch(ids, &[1, 2, 3]);

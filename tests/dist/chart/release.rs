@@ -1,7 +1,7 @@
 //! An administrator who works on the release `synod`, while the kubelet runs its pods.
 
 use crate::control_plane::{ControlPlane, NAMESPACE};
-use crate::kubelet::Kubelet;
+use crate::kubelet::{Kubelet, applies_values};
 use crate::procedure;
 use crate::process::Process;
 use crate::tools::{items, run, text};
@@ -87,11 +87,27 @@ impl Release<'_> {
         self.wait_for_pods(replicas, replicas, replicas);
     }
 
+    /// Waits for all Jobs but the one that applies users and settings, which never ends without a cluster.
     pub(super) fn wait_for_jobs(&mut self) {
         let plane = self.plane;
         self.kubelet.run_until("all Jobs have succeeded", |_| {
-            items(&plane.get("apis/batch/v1", "jobs")["items"]).all(|job| job["status"]["succeeded"] == 1)
+            let jobs = plane.get("apis/batch/v1", "jobs");
+            items(&jobs["items"]).all(|job| applies_values(job) || job["status"]["succeeded"] == 1)
         });
+    }
+
+    pub(super) fn wait_until_applied(&mut self) {
+        self.shell("kubectl wait --for=condition=Complete --timeout=2m job -l app.kubernetes.io/component=apply");
+    }
+
+    /// Runs a script that starts a Job, which must fail for this reason. Then deletes that Job.
+    pub(super) fn apply_fails(&mut self, script: &str, reason: &str) {
+        self.kubelet.expected_failure = Some(String::new());
+        self.shell(script);
+        self.kubelet.run_until("the Job fails", |kubelet| kubelet.expected_failure.as_deref() != Some(""));
+        self.shell("kubectl delete jobs --cascade=foreground -l app.kubernetes.io/component=apply");
+        let log = self.kubelet.expected_failure.take().unwrap();
+        assert!(log.contains(reason), "{log}");
     }
 
     /// The ids of these pods, which change when a pod is replaced. None of them may be terminating.

@@ -57,6 +57,7 @@ fn mistakes_in_the_values_are_named() {
         (&format!("{PASSWORD},tls.mode=allow"), "tls.mode=require"),
         (&format!("{PASSWORD},users=ops no-secret admin\n# default no-secret"), "needs the user default"),
         ("image=i,archive.keep=14", "keep"),
+        ("image=i,insecure=true,settings.evcit=db=1", "evcit"),
     ] {
         let (code, output) = template(&["--set", values]);
         assert!(code != 0 && output.contains(named), "{values}: {output}");
@@ -90,6 +91,30 @@ fn redis_values_reach_the_nodes() {
         assert!(render(values).contains(part), "{values}");
     }
     assert!(!render("evict=").contains("SYNOD_EVICT"));
+}
+
+#[test]
+fn every_setting_in_the_values_reaches_the_job() {
+    let render = |file: &str, values: &str| {
+        let (code, output) = template(&["-s", file, "--set", "image=i,insecure=true", "--set", values]);
+        assert_eq!(code, 0, "{output}");
+        output
+    };
+    for (values, argument) in [
+        ("evict={cache:,db=1}", "evict=cache:,db=1"),
+        ("evict={db=1},settings.evict={}", "evict="),
+        ("redis.redeliver={none}", "redis-redeliver=none"),
+        ("redis.keyspaceEvents=g$xE", "redis-keyspace-events=g$$xE"),
+        ("env.SYNOD_COUNT_DOWNTIME=false", "count-downtime=false"),
+        ("env.SYNOD_REDIS_STEPS=20000000", "redis-steps=20000000"),
+        ("settings.redis-flush=false", "redis-flush=off"),
+        ("settings.limit={a/:1GiB,db=2:1MiB}", "limit=a/:1GiB,db=2:1MiB"),
+        ("init.enabled=false,settings.redis-bytes=8MiB", "redis-bytes=8MiB"),
+    ] {
+        assert!(render("templates/apply.yaml", values).contains(&format!("- \"{argument}\"\n")), "{values}");
+    }
+    let nodes = |values| render("templates/statefulset.yaml", values);
+    assert_eq!(nodes("settings.evict=db=1"), nodes("replicas=3"), "no pod restarts");
 }
 
 #[test]

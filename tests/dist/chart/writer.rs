@@ -44,7 +44,7 @@ impl Writer {
                 count += 1;
                 let start = now();
                 // A failed `incr` prints nothing here. The `get` then keeps the test from waiting forever.
-                writeln!(shell.0.stdin.as_mut().unwrap(), "incr cart/count\nget cart/end").unwrap();
+                writeln!(shell.0.stdin.as_mut().unwrap(), "incr shop/count\nget shop/end").unwrap();
                 let mut reply = || replies.next().unwrap().unwrap();
                 assert_eq!(reply(), count.to_string());
                 assert_eq!(reply(), "end");

@@ -1,6 +1,8 @@
 //! `dist/compose.password.yaml`: its credentials, and the procedures that it shares with the other file.
 
-use super::{add_a_node, add_service, archive_and_salvage, assert_is_private, back_up_and_restore, start, synod};
+use super::{
+    add_a_node, add_service, archive_and_salvage, assert_is_private, back_up_and_restore, has_setting, start, synod,
+};
 use crate::container::volume;
 use crate::engine::{Engine, OPEN_FILE, PASSWORD_FILE};
 use crate::hosts::{Host, Network};
@@ -12,7 +14,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The password that the manual's commands have generated.
-fn generated_password(engine: &Engine<'_>) -> String {
+pub(super) fn generated_password(engine: &Engine<'_>) -> String {
     let variables = fs::read_to_string(engine.path("dist/.env")).unwrap();
     variables.lines().find_map(|line| line.strip_prefix("REDIS_PASSWORD=")).unwrap().into()
 }
@@ -23,7 +25,7 @@ fn keys(engine: &Engine<'_>) -> BTreeSet<String> {
     for node in engine.running.values() {
         let mounts = Vec::from_iter(node.container.spec().mounts.iter().map(|(_, path, mode)| (path.as_str(), *mode)));
         assert_eq!(mounts, [("/var/lib/synod", "rw"), ("/etc/synod", "ro"), ("/etc/hosts", "ro")]);
-        assert_eq!(run(&mut node.container.exec(&["ls", "-A", "/etc/synod"])), "ca.crt\ntls.crt\ntls.key\nusers");
+        assert_eq!(run(&mut node.container.exec(&["ls", "-A", "/etc/synod"])), "ca.crt\ntls.crt\ntls.key");
         assert!(keys.insert(run(&mut node.container.exec(&["cat", "/etc/synod/tls.key"]))));
     }
     keys
@@ -50,6 +52,21 @@ fn other_ports_need_a_user(engine: &mut Engine<'_>, machine: &Host) {
     }
 }
 
+/// `up` applies a changed variable, and leaves alone what a command has changed.
+fn change_settings(engine: &mut Engine<'_>) {
+    let starts = engine.starts;
+    succeeds(engine.run(documented("change a setting with Compose")));
+    assert!(has_setting(engine, "redis-flush=off") && has_setting(engine, "limit=shop/:100MiB"));
+
+    synod(engine, "settings set redis-flush=on");
+    engine.edit("dist/.env", "limit=shop/:100MiB", "limt=shop/:100MiB");
+    fails(engine.run("docker compose up --wait"), "limt");
+    engine.edit("dist/.env", " limt=shop/:100MiB", "");
+    succeeds(engine.run("docker compose up --wait"));
+    assert!(has_setting(engine, "redis-flush=on") && has_setting(engine, "limit="));
+    assert_eq!(engine.starts, starts, "no node restarts");
+}
+
 fn renew_the_certificates(engine: &mut Engine<'_>) {
     let before = keys(engine);
     succeeds(engine.run("docker compose down && docker compose up --wait"));
@@ -73,7 +90,7 @@ fn lose_the_ca(engine: &mut Engine<'_>) {
     succeeds(engine.run("docker compose down"));
     engine.remove_volumes("_ca");
     succeeds(engine.run("docker compose up --wait"));
-    assert!(read(engine, "users").contains("\nops "));
+    assert!(synod(engine, "user list").contains("ops"));
     assert_ne!(read(engine, "ca.crt"), ca);
 
     succeeds(engine.run("docker compose down"));
@@ -107,18 +124,20 @@ fn every_procedure_works_with_a_password() {
     check_password(&machine, &engine.hosts["synod-1"], &password);
     synod(&mut engine, "put size 9");
     other_ports_need_a_user(&mut engine, &machine);
+    change_settings(&mut engine);
     renew_the_certificates(&mut engine);
     lose_the_ca(&mut engine);
 
     let starts = engine.starts;
     succeeds(engine.run(&format!("export SYNOD_IMAGE=synod:2\n{}", documented("upgrade with Compose"))));
     assert_eq!(engine.starts, starts + 3);
-    back_up_and_restore(&mut engine);
+    write(&engine.path("users"), synod(&mut engine, "user list --file"));
+    back_up_and_restore(&mut engine, "users");
 
     // A new machine has no credentials either.
     succeeds(engine.run("docker compose down"));
     engine.remove_volumes("");
-    succeeds(engine.run(&format!("backup=monday.snap\n{}", documented("restore with Compose"))));
+    succeeds(engine.run(&format!("backup=monday.snap users=users\n{}", documented("restore with Compose"))));
 
     add_service(&engine, PASSWORD_FILE, &["secured-data-4", "tls-4"]);
     engine.edit(PASSWORD_FILE, "- ca:/ca\n", "- ca:/ca\n      - tls-4:/out/node-4\n");
@@ -144,8 +163,9 @@ fn other_file_never_opens_the_data() {
         engine.run(&format!("export COMPOSE_PROJECT_NAME=shop\n{}", documented("replace an application's Redis"))),
     );
     check_password(&network.add_host(99), &engine.hosts["synod-3"], &generated_password(&engine));
+    assert!(has_setting(&mut engine, "evict=db=1"));
     let variables = &engine.running["synod-3"].container.spec().env;
-    assert_eq!([&variables["SYNOD_EVICT"], &variables["SYNOD_REDIS_TIMEOUT"]], ["db=1", "4s"]);
+    assert_eq!(variables["SYNOD_REDIS_TIMEOUT"], "4s");
     assert_eq!(variables["SYNOD_INSECURE"], "");
 
     fails(engine.run(&format!("docker compose -f {OPEN_FILE} up --wait")), "records that cluster");

@@ -72,7 +72,7 @@ containers:
       {{- $_ := set $env "SYNOD_INITIAL" (ternary "settings,users" "settings" (empty (include "synod.hasOwnUsers" .))) }}
       {{- if not (include "synod.requiresTls" .) }}
       {{- if not .Values.insecure }}
-      {{- fail "every pod could read and write all keys: set tls.secret, with tls.mode=require (docs/kubernetes.md, \"Certificates\"), or accept that with --set insecure=true" }}
+      {{- fail "every pod could read and write all keys: set tls.secret, with tls.mode=require (docs/kubernetes.md, \"TLS and users\"), or accept that with --set insecure=true" }}
       {{- end }}
       {{- $_ := set $env "SYNOD_INSECURE" true }}
       {{- end }}
