@@ -27,6 +27,7 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use synod_engine::machine::Machine;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::ClusterSettings;
 use synod_redis::slow_log::SlowEntry;
 
 /// The id of [`Front::own_session`].
@@ -62,8 +63,16 @@ pub trait Front: Any + Debug {
     /// The next connection that must be closed now.
     fn take_killed(&mut self) -> Option<u64>;
 
-    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port.
-    fn answer_peer(&mut self, shared: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes>;
+    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port. `is_outdated`: older users
+    /// than this node's have admitted it, so it must not act for a user.
+    fn answer_peer(
+        &mut self,
+        shared: &Shared,
+        clients: &Table,
+        line: &[u8],
+        is_outdated: bool,
+        now: Time,
+    ) -> Option<Bytes>;
 
     /// This front's totals for the metrics.
     fn counts(&self) -> &Counts;
@@ -77,12 +86,12 @@ pub trait Front: Any + Debug {
 /// What the gateway reports to its front.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// The settings have changed.
+    /// The node's own configuration has changed.
     Configured(&'a Config),
+    /// These settings of the cluster are in force.
+    Settings(&'a ClusterSettings),
     /// A port listens on this address.
     Listening(Port, SocketAddr),
-    /// Another users file is in force.
-    UsersChanged,
     /// A connection to this port was refused at the limit.
     Refused(Port),
     /// A poll has ended, so the machine may have taken a turn since the sessions last looked at it.

@@ -33,7 +33,7 @@
 //!
 //! # What the gateway guarantees
 //!
-//! * `one-admission`: every request of every protocol is authorized against the current users file, and counted.
+//! * `one-admission`: every request of every protocol is authorized against the current users, and counted.
 //! * All connections together hold at most `--buffer-bytes`, and every wait for a client has a deadline, except that an
 //!   authenticated client may stay idle, and a person may type and read slowly.
 //! * A paused client is served again as soon as the reason is gone.
@@ -54,7 +54,7 @@
 //! | `driver`, `table`, `gateway` | one step of a session; all connections; the interface for the host |
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
 //! | `budget`, `reply_size`, [`buffers`], [`timers`], `stalls`, [`limits`] | memory and deadlines |
-//! | [`access`], `rights`, `redactor` | users; the rights that each request needs; what diagnostic output hides from a user |
+//! | [`access`], `rights`, `config_requests`, `redactor` | users; the rights that each request needs; who may change users and settings; what diagnostic output hides from a user |
 //! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`], `sizes`, `common_headers` | the web UI; the memory of folders and keys; the date of HTTP responses |
@@ -72,10 +72,12 @@ pub mod buffers;
 pub mod config;
 pub mod faults;
 pub mod first_line;
+pub mod founding_flags;
 pub mod front;
 pub mod limits;
 pub mod monitor;
 pub mod page;
+pub mod settings;
 pub mod timers;
 pub mod trace;
 pub mod views;
@@ -85,6 +87,7 @@ mod budget;
 mod client;
 mod cluster;
 mod common_headers;
+mod config_requests;
 mod context;
 mod driver;
 mod gateway;

@@ -41,7 +41,7 @@ pub struct Shared {
     /// The largest burst of messages that does not count towards a subscriber's limit, bytes.
     pub(crate) burst_bytes_max: usize,
     /// Runs the trials of blocked commands.
-    trial_executor: Executor,
+    pub(crate) trial_executor: Executor,
     /// What the connections have done.
     pub counts: Counts,
     /// The first denied command that has not been logged yet, with the reason. The owner takes it out.
@@ -102,8 +102,6 @@ pub(super) enum Signal {
     Unblock(Option<Error>),
     /// Its subscriptions and its tracking cannot go on, for this reason.
     EndSubscriptions(&'static str),
-    /// The rights for its subscriptions may have changed.
-    CheckRights,
     /// Another connection has redirected an invalidation of these keys here.
     Invalidate(Reply),
 }
@@ -195,11 +193,6 @@ impl Shared {
     pub(crate) fn after_notice(&mut self, connection: u64) {
         self.signals.remove(&connection);
         self.subscribers.take(connection);
-    }
-
-    /// Has all subscribers check their rights again.
-    pub(crate) fn check_rights(&mut self) {
-        self.signal_subscribers(&Signal::CheckRights);
     }
 
     /// Disconnects all subscribers, so that they subscribe at another node, and all clients that cache, so that they drop
