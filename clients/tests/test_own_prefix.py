@@ -32,8 +32,6 @@ def team(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Team]:
     with Cluster(tmp_path_factory.mktemp("team"), size=1) as cluster:
         cluster.secure()
         cluster.start(0)
-        log = cluster.directory / "0.log"
-        wait_for("the cluster stores its users", lambda: "protocol version 9" in log.read_text())
         yield Team(cluster)
 
 

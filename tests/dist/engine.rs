@@ -260,7 +260,7 @@ impl<'a> Engine<'a> {
             spec.command.splice(..0, ["setpriv".into(), "--inh-caps=-all".into(), bounds]);
             spec.user = user.parse().unwrap();
         }
-        let variables = service["environment"].as_object().unwrap().iter();
+        let variables = service["environment"].as_object().into_iter().flatten();
         spec.env.extend(variables.map(|(name, value)| (name.clone(), text(value).into())));
         for mount in items(&service["volumes"]) {
             let target = text(&mount["target"]);

@@ -3,6 +3,7 @@
 use super::http::{RULES, block};
 use crate::support::http::Request;
 use crate::support::process::Process;
+use crate::support::run::Run;
 use crate::support::{TLS, now, start_default_cluster};
 use serde_json::Value;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -103,6 +104,7 @@ fn alert_queries() -> Vec<String> {
 #[ignore = "needs prometheus: make test-prometheus"]
 fn every_query_of_the_dashboard_and_of_the_alerts_returns_data() {
     let cluster = start_default_cluster(3, &[TLS]);
+    cluster.synod(["settings", "set", "limit=key:1MiB", "--timeout=30s"]).run().ok();
     let ids = cluster.nodes.ids().into_iter();
     let nodes: Vec<String> = ids.map(|id| cluster.nodes.debug_address(id).to_string()).collect();
     let prometheus = Prometheus::start(&nodes);

@@ -84,6 +84,7 @@ settings: {}
 # Optional: the text of a users file, as in --set-file users=FILE. Without one, manage the users with `synod user`. The file
 # needs TLS, and must give the user `admin` the admin right. The chart's Jobs act as that user, and so does `synod` in a pod.
 # Whenever the file changes, a Job replaces all users with those in it. The Job fails instead of bringing a removed one back.
+# To keep the users but drop the file, upgrade with --reset-then-reuse-values --set users=null
 users: null
 # The name of a Secret whose key `users` has that file instead. Updating the Secret starts no Job, so also run
 # `synod user apply`. To switch, use --set usersSecret=NAME,users=

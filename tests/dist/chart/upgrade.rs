@@ -90,11 +90,13 @@ fn remove_a_user_from_the_file(release: &mut Release<'_>) {
 
 /// These values reach the nodes as flags, which differ from the founding ones then.
 fn change_the_old_values(release: &mut Release<'_>) {
-    release.upgrade("evict={db=2},env.SYNOD_REDIS_FLUSH=null,users=false");
+    let upgrade = UPGRADE.replace("--reuse-values", "--reset-then-reuse-values");
+    release.shell(&format!("{upgrade} --set evict={{db=2}},env.SYNOD_REDIS_FLUSH=null,users=null"));
     release.roll_out(3);
     release.wait_until_applied();
     assert!(has_setting(release, "evict=db=2") && has_setting(release, "redis-flush=on"));
     assert!(release.synod("synod-0", "user list").contains("shop"));
+    assert!(!release.kubelet.pods["synod-0"].container.spec().env.contains_key("SYNOD_USERS"));
 }
 
 #[test]

@@ -20,7 +20,7 @@
 {{- end }}
 {{- else if kindIs "string" .Values.users }}
 {{- if not (trim .Values.users) }}
-{{- fail "the users file is empty: add a user, or do without a file, with --set users=false" }}
+{{- fail "the users file is empty: add a user, or do without a file, with --reset-then-reuse-values --set users=null" }}
 {{- end }}
 {{- if not (include "synod.requiresTls" .) }}
 {{- fail "users needs tls.secret and tls.mode=require, or anyone could connect as a node" }}
