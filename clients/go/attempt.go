@@ -144,6 +144,9 @@ func (r *request) write(out *bytes.Buffer, node *url.URL, secret, cluster string
 	if cluster != "" {
 		add("Synod-Cluster: ", cluster, "\r\n")
 	}
+	if r.wantsEmptied {
+		add("Synod-Emptied: true\r\n")
+	}
 	if r.once {
 		add("Idempotency-Key: ", r.key, "\r\n")
 	}

@@ -159,7 +159,17 @@ type Event struct {
 	Changes  []Change
 	// IsInitial marks the first event of a watch with [WithInitial], which has one change for each key that exists.
 	IsInitial bool
+	// IsContinued says that the next event belongs to the same write. Only a very large Redis write has several revisions.
+	IsContinued bool
+
+	lastRevision int64      // of its write; 0: that has only this one
+	emptied      []keyRange // only for [Client.Follow]; they come before the changes
 }
+
+// keyRange has the keys from start on, and before end unless that is empty.
+type keyRange struct{ start, end string }
+
+func (r keyRange) contains(key string) bool { return key >= r.start && (r.end == "" || key < r.end) }
 
 // Snapshot has the keys with a prefix and their values, as they were at one revision.
 type Snapshot struct {
@@ -191,6 +201,13 @@ type reply struct {
 
 	IDBytes   []byte `json:"id_base64"`
 	NextBytes []byte `json:"next_base64"`
+
+	LastRevision int64 `json:"last_revision"`
+	Emptied      []struct {
+		Start, End string
+		StartBytes []byte `json:"start_base64"`
+		EndBytes   []byte `json:"end_base64"`
+	}
 }
 
 func (i item) key() string   { return i.Key + string(i.KeyBytes) }
@@ -224,7 +241,10 @@ func (i item) answer() Answer {
 }
 
 func (r *reply) event() Event {
-	event := Event{Revision: r.Revision}
+	event := Event{Revision: r.Revision, lastRevision: r.LastRevision}
+	for _, it := range r.Emptied {
+		event.emptied = append(event.emptied, keyRange{it.Start + string(it.StartBytes), it.End + string(it.EndBytes)})
+	}
 	for _, change := range r.Changes {
 		event.Changes = append(event.Changes, change.change())
 	}

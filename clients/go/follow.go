@@ -13,7 +13,7 @@ import (
 const lagMax = 100 * time.Millisecond
 
 // Follow yields a copy of the keys with a prefix, now and after each change, through any outage. Each copy shows one
-// revision. A loop that falls behind by 100 ms skips to the newest copy. If no node has the next change any more,
+// revision, and never a part of a write. A loop that falls behind by 100 ms skips to the newest copy. If no node has the next change any more,
 // Follow reads the keys again. An error ends the sequence: that of the context, or a refusal.
 //
 // For many keys that change often, [Client.Watch] with [WithInitial] saves the copies.
@@ -40,12 +40,23 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, 
 
 // feed passes the changes to the mirror, also while the consumer is busy. It returns the error that ends the sequence.
 func (c *Client) feed(ctx context.Context, prefix string, m *mirror) error {
+	withEmptied := func(w *watch) { w.wantsEmptied = true }
 	for {
-		for event, err := range c.Watch(ctx, prefix, WithPrefix(), WithInitial()) {
-			if err == nil {
-				m.push(event)
-			} else if !errors.Is(err, ErrCompacted) {
+		var write Event
+		for event, err := range c.Watch(ctx, prefix, WithPrefix(), WithInitial(), withEmptied) {
+			if errors.Is(err, ErrCompacted) {
+				break
+			} else if err != nil {
 				return err
+			}
+
+			if write.IsContinued {
+				event.Changes = append(write.Changes, event.Changes...)
+				event.emptied = append(write.emptied, event.emptied...)
+			}
+			write = event
+			if !write.IsContinued {
+				m.push(write)
 			}
 		}
 	}
@@ -130,6 +141,11 @@ func (m *mirror) apply(count int) {
 		if next.IsInitial {
 			clear(m.state.Values)
 			clear(m.state.Collections)
+		}
+		for _, emptied := range next.emptied {
+			isGone := func(key, _ string) bool { return emptied.contains(key) }
+			maps.DeleteFunc(m.state.Values, isGone)
+			maps.DeleteFunc(m.state.Collections, isGone)
 		}
 		for _, change := range next.Changes {
 			if change.Deleted {

@@ -11,7 +11,7 @@ import (
 const openingsMax = 16
 
 // openStream sends the request of a watch when its turn has come.
-func (c *Client) openStream(ctx context.Context, path string) (*response, error) {
+func (c *Client) openStream(ctx context.Context, path string, wantsEmptied bool) (*response, error) {
 	if err := c.openings.enter(ctx, 0); err != nil {
 		return nil, err
 	}
@@ -19,7 +19,7 @@ func (c *Client) openStream(ctx context.Context, path string) (*response, error)
 	defer endTurn()
 
 	// The search for a longer history must delay no other watch.
-	return c.send(ctx, request{path: path, isStream: true, onCompacted: endTurn})
+	return c.send(ctx, request{path: path, isStream: true, wantsEmptied: wantsEmptied, onCompacted: endTurn})
 }
 
 // streams has the open watch streams of one node, and ends them when a call finds that node frozen.

@@ -15,6 +15,7 @@ type request struct {
 	body                    []byte // nil: the method is GET
 	once                    bool   // the request is a write that must not run twice
 	isStream                bool
+	wantsEmptied            bool          // a watch reports a flush once, in place of a delete for each key
 	waits                   bool          // a healthy node may take long to answer
 	timeout, attemptTimeout time.Duration // 0: as in the Config
 	onCompacted             func()        // if set, it learns that a node lacks the revision

@@ -29,6 +29,9 @@ type watch struct {
 	present       map[string]Change // those that the current stream has sent so far
 	hasPosition   bool
 	after         int64
+	wantsEmptied  bool
+	held          *Event // waits until it is known whether its write has another event
+	writeEnd      int64  // the last revision of the latest write that has several
 }
 
 // WithPrefix watches all keys that begin with the given one.
@@ -59,23 +62,39 @@ func (w *watch) path() string {
 	return path
 }
 
-// take notes an event of the stream, and returns the event that follows from it for the caller, if there is one.
-func (w *watch) take(name string, event Event) (Event, bool) {
-	if name == "change" || name == "progress" {
-		w.moveTo(event.Revision)
-	}
+// take notes an event of the stream, and returns the events that follow from it for the caller.
+func (w *watch) take(name string, event Event) []Event {
 	if name == "initial" {
 		w.collect(event.Changes)
 	}
+	if name != "change" && name != "progress" {
+		return nil
+	}
+	w.moveTo(event.Revision)
 
 	// The first progress event completes the initial keys.
 	if name == "progress" && w.needsInitial {
 		changes := slices.SortedFunc(maps.Values(w.present), func(a, b Change) int { return cmp.Compare(a.Key, b.Key) })
 		w.needsInitial = false
 		w.present = nil
-		return Event{Revision: event.Revision, Changes: changes, IsInitial: true}, true
+		return []Event{{Revision: event.Revision, Changes: changes, IsInitial: true}}
 	}
-	return event, name == "change"
+
+	var ready []Event
+	isChange := name == "change"
+	if w.held != nil && (isChange || event.Revision >= w.writeEnd) {
+		w.held.IsContinued = isChange && event.Revision <= w.writeEnd
+		ready = append(ready, *w.held)
+		w.held = nil
+	}
+
+	w.writeEnd = max(w.writeEnd, event.lastRevision)
+	if isChange && event.Revision < w.writeEnd {
+		w.held = &event
+	} else if isChange {
+		ready = append(ready, event)
+	}
+	return ready
 }
 
 // collect takes a page of initial keys. A later page corrects the keys that have changed since an earlier one.
@@ -103,8 +122,12 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 		for goesOn, err := true, error(nil); goesOn; {
 			w.present = nil
 			goesOn, err = c.events(ctx, &w, func(name string, received Event) bool {
-				event, isNews := w.take(name, received)
-				return !isNews || yield(event, nil)
+				for _, event := range w.take(name, received) {
+					if !yield(event, nil) {
+						return false
+					}
+				}
+				return true
 			})
 			if err != nil {
 				yield(Event{}, err)
@@ -116,7 +139,7 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 // events passes the events of one watch stream to handle, until that returns false. It reports whether the watch
 // should go on with a new stream. An outage is no error.
 func (c *Client) events(ctx context.Context, w *watch, handle func(name string, event Event) bool) (bool, error) {
-	result, err := c.openStream(ctx, w.path())
+	result, err := c.openStream(ctx, w.path(), w.wantsEmptied)
 	if errors.Is(err, ErrUnavailable) {
 		return true, nil
 	} else if err != nil {

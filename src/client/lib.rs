@@ -108,6 +108,7 @@ pub mod tasks;
 pub mod tls;
 #[cfg(feature = "tls")]
 mod tls_files;
+mod unread;
 mod write_id;
 mod writes;
 
@@ -121,6 +122,7 @@ pub use pool::{Completion, Pool};
 pub use secret_file::SECRET_MODE_FORBIDDEN;
 pub use security::Security;
 pub use synod_proto::wire::RefusalCause;
+pub use unread::WholeWrite;
 pub use write_id::{NotAWriteId, WriteId};
 
 #[cfg(test)]

@@ -136,6 +136,7 @@ impl Operation {
     pub(super) fn take_changes(&mut self, now: Time, mut changes: KeyChanges) -> KeyChanges {
         if let RequestOp::Watch { after, .. } = &mut self.op {
             changes.changes.retain(|change| change.revision > *after);
+            changes.emptied = changes.emptied.into_iter().filter(|emptied| emptied.revision > *after).collect();
             changes.revision = changes.revision.max(*after);
             if changes.revision != *after {
                 self.compacted = None;

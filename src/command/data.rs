@@ -311,6 +311,7 @@ COMMAND runs once for each change, sequentially, with these environment variable
   SYNOD_KEY, SYNOD_VALUE   the value is also on standard input
   SYNOD_TYPE               string, or the type of a Redis collection
   SYNOD_REVISION           the revision of this change
+  SYNOD_LAST_REVISION      the last revision of its write; a very large one has several
   SYNOD_CHANGE_TIME, SYNOD_CHANGE_USER, SYNOD_CHANGE_CAUSE   when, by which user and why, as far as known
   SYNOD_CHANGES            with --debounce, the number of changes; the other variables describe the last one
 If COMMAND fails, the watch exits with its exit code.";

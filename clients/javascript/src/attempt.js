@@ -15,6 +15,7 @@ import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } f
  * @property {string} [body]
  * @property {string} [key] The idempotency key.
  * @property {{ text: string, validMs: number }} [ticket]
+ * @property {boolean | undefined} [wantsEmptied]
  * @property {(response: http.IncomingMessage) => unknown} [read]
  * @property {AbortSignal} [signal]
  */
@@ -91,13 +92,15 @@ export async function attempt(target, message, patienceMs, deadline) {
 }
 
 /** @type {(target: Target, message: Message) => http.ClientRequest} */
-function open({ url, agent, secret, binding }, { path, body, method = body ? 'POST' : 'GET', key, ticket }) {
+function open({ url, agent, secret, binding }, message) {
+  const { path, body, method = body ? 'POST' : 'GET', key, ticket, wantsEmptied } = message;
   /** @type {http.OutgoingHttpHeaders} */
   const headers = {};
   if (secret) headers.Authorization = `Bearer ${secret}`;
   if (binding.cluster) headers['Synod-Cluster'] = binding.cluster;
   if (body) headers['Content-Type'] = 'application/json';
   if (key) headers['Idempotency-Key'] = key;
+  if (wantsEmptied) headers['Synod-Emptied'] = 'true';
   if (ticket) headers['Synod-Ticket'] = ticket.text;
   return (isTls(url) ? https : http).request({
     agent,

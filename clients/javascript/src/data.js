@@ -57,6 +57,8 @@ import { isUint8Array } from 'node:util/types';
  * @property {Change[]} changes
  * @property {boolean | undefined} [isInitial] The first event of a watch with `initial` has one change for each key
  *   that exists.
+ * @property {boolean | undefined} [isContinued] The next event belongs to the same write. Only a very large Redis
+ *   write has several revisions.
  */
 
 /**

@@ -1,11 +1,13 @@
 // A copy of the keys with a prefix. The changes are read in the background, also while the consumer is busy.
 import { scheduler } from 'node:timers/promises';
 import { onAbort } from './abort.js';
+import { toBytes } from './data.js';
 import { CompactedError } from './errors.js';
 import { watch } from './watch.js';
 
-/** @import { Snapshot, WatchEvent } from './data.js' */
+/** @import { Snapshot } from './data.js' */
 /** @import { Transport } from './transport.js' */
+/** @import { Update } from './watch.js' */
 
 // A consumer that has not been up to date for so long skips to the newest copy.
 const LAG_MS_MAX = 100;
@@ -37,7 +39,14 @@ export async function* follow(transport, path, signal) {
 async function feed(transport, path, mirror, signal) {
   for (;;) {
     try {
-      for await (const event of watch(transport, path, { needsInitial: true }, signal)) mirror.push(event);
+      /** @type {Update[]} */
+      let write = [];
+      for await (const event of watch(transport, path, { needsInitial: true, wantsEmptied: true }, signal)) {
+        write.push(event);
+        if (event.isContinued) continue;
+        mirror.push(write);
+        write = [];
+      }
     } catch (error) {
       if (signal.aborted || !(error instanceof CompactedError)) throw error;
     }
@@ -53,7 +62,7 @@ class Mirror {
   #revision = 0;
   /** The consumer has not seen the values. */
   #isNew = false;
-  /** @type {WatchEvent[]} */
+  /** The events of each write. @type {Update[][]} */
   #pending = [];
   /** When the consumer was last up to date. */
   #current = performance.now();
@@ -62,10 +71,10 @@ class Mirror {
   /** @type {{ error: unknown } | undefined} */
   #ending;
 
-  /** @param {WatchEvent} update */
-  push(update) {
+  /** @param {Update[]} write */
+  push(write) {
     if (this.#wake) this.#current = performance.now();
-    this.#pending.push(update);
+    this.#pending.push(write);
     this.#skipIfBehind();
     this.#wake?.();
   }
@@ -99,13 +108,14 @@ class Mirror {
     if (performance.now() - this.#current > LAG_MS_MAX) this.#apply(this.#pending.length);
   }
 
-  /** @param {number} count How many of the oldest pending updates. */
+  /** @param {number} count How many of the oldest pending writes. */
   #apply(count) {
-    for (const { revision, changes, isInitial } of this.#pending.splice(0, count)) {
+    for (const { revision, changes, isInitial, emptied = [] } of this.#pending.splice(0, count).flat()) {
       if (isInitial) {
         this.#values.clear();
         this.#collections.clear();
       }
+      for (const { start, end } of emptied) this.#empty(start, end);
       for (const { key, value, type } of changes) {
         if (value === undefined) this.#values.delete(key);
         else this.#values.set(key, value);
@@ -114,6 +124,16 @@ class Mirror {
       }
       this.#revision = revision;
       this.#isNew = true;
+    }
+  }
+
+  /** @type {(start: Buffer, end: Buffer) => void} */
+  #empty(start, end) {
+    for (const key of this.#values.keys()) {
+      const bytes = toBytes(key);
+      if (bytes.compare(start) < 0 || (end.length > 0 && bytes.compare(end) >= 0)) continue;
+      this.#values.delete(key);
+      this.#collections.delete(key);
     }
   }
 }

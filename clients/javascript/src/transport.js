@@ -45,6 +45,7 @@ import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
  * @property {string} [method] By default, POST with a body and GET without.
  * @property {boolean} [once] The request is a write that must not run twice.
  * @property {boolean} [retries] True by default.
+ * @property {boolean | undefined} [wantsEmptied] A watch reports a flush once, in place of a delete for each key.
  * @property {boolean} [waits] A healthy node may take long to answer.
  * @property {(response: IncomingMessage) => unknown} [read] Reads a successful response, as JSON by default.
  * @property {() => void} [onCompacted] A node lacks the revision, and the request may go on at another one.
@@ -213,12 +214,13 @@ export class Transport {
 
   /**
    * Sends the request of a watch when its turn has come. The reply's result is the response.
-   * @type {(path: string, signal?: AbortSignal) => Promise<Reply>}
+   * @type {(path: string, wantsEmptied: boolean | undefined, signal?: AbortSignal) => Promise<Reply>}
    */
-  async openStream(path, signal) {
+  async openStream(path, wantsEmptied, signal) {
     const endTurn = await this.streams.takeTurn(signal);
     // The search for a longer history must delay no other watch.
-    return this.send({ path, signal, read: (response) => response, onCompacted: endTurn }).finally(endTurn);
+    const sent = this.send({ path, wantsEmptied, signal, read: (response) => response, onCompacted: endTurn });
+    return sent.finally(endTurn);
   }
 
   /**

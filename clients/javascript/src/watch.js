@@ -1,6 +1,6 @@
 // Watch streams, which go on at another node when one ends.
 import { onAbort, pause } from './abort.js';
-import { changesOf, escape } from './data.js';
+import { changesOf, escape, textOf, toBytes } from './data.js';
 import { UnavailableError } from './errors.js';
 
 /** @import { IncomingMessage } from 'node:http' */
@@ -11,6 +11,12 @@ import { UnavailableError } from './errors.js';
  * @typedef {object} Position What one stream passes on to the next.
  * @property {number} [after] The last revision.
  * @property {boolean} [needsInitial] The present keys must be read first.
+ * @property {boolean} [wantsEmptied] The events may have `emptied`.
+ */
+
+/**
+ * @typedef {WatchEvent & { emptied?: { start: Buffer, end: Buffer }[] }} Update An event that may empty ranges before
+ *   its changes. An empty end is no bound.
  */
 
 // A healthy node sends an event at least every 10 s.
@@ -21,15 +27,27 @@ const SILENCE_MS_MAX = 15_000;
  * @param {string} path
  * @param {Position} position
  * @param {AbortSignal} [signal]
- * @returns {AsyncGenerator<WatchEvent, void, void>}
+ * @returns {AsyncGenerator<Update, void, void>}
  */
 export async function* watch(transport, path, position, signal) {
+  /** Waits until it is known whether its write has another event. @type {Update | undefined} */
+  let held;
+  /** The last revision of the latest write that has several. */
+  let writeEnd = 0;
   for (;;) {
     /** The initial keys that the current stream has sent so far. @type {Map<string, Change>} */
     const present = new Map();
     for await (const [name, data] of events(transport, path, position, signal)) {
       position.after = data.revision ?? position.after;
-      if (name === 'change') yield { revision: data.revision, changes: changesOf(data) };
+      const isChange = name === 'change';
+      if (held && (isChange || data.revision >= writeEnd)) {
+        yield isChange && data.revision <= writeEnd ? { ...held, isContinued: true } : held;
+        held = undefined;
+      }
+
+      writeEnd = Math.max(writeEnd, data.last_revision ?? 0);
+      if (isChange && data.revision < writeEnd) held = updateOf(data);
+      else if (isChange) yield updateOf(data);
       if (name === 'initial') collect(present, changesOf(data));
 
       // The first `progress` completes the initial keys.
@@ -41,6 +59,17 @@ export async function* watch(transport, path, position, signal) {
       }
     }
   }
+}
+
+/** @type {(data: Json) => Update} */
+function updateOf(data) {
+  const event = { revision: data.revision, changes: changesOf(data) };
+  if (!data.emptied) return event;
+  const rangeOf = (/** @type {Json} */ json) => ({
+    start: toBytes(textOf(json, 'start')),
+    end: toBytes(textOf(json, 'end')),
+  });
+  return { ...event, emptied: data.emptied.map(rangeOf) };
 }
 
 /**
@@ -66,7 +95,8 @@ async function* events(transport, path, position, signal) {
   const after = position.after === undefined ? '' : `&after=${escape(String(position.after))}`;
   let reply;
   try {
-    reply = await transport.openStream(path + after + (position.needsInitial ? '&initial' : ''), signal);
+    const initial = position.needsInitial ? '&initial' : '';
+    reply = await transport.openStream(path + after + initial, position.wantsEmptied, signal);
   } catch (error) {
     if (error instanceof UnavailableError && !signal?.aborted) return;
     throw error;

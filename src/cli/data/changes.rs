@@ -5,14 +5,17 @@ use super::text;
 use crate::cli::Output;
 use serde_json::{Value, json};
 use std::io;
+use synod_command::console::print_note;
 use synod_command::render;
 use synod_proto::kv::details::format_date;
-use synod_proto::kv::{ChangeCause, DetailedTransition, Details, Entry, Expires, KeyChange, Provenance};
+use synod_proto::kv::{ChangeCause, DetailedTransition, Details, Entry, Expires, KeyChange, Provenance, WriteSpan};
 
 /// A change of a watch with details.
 pub(super) struct Change {
     /// The change, whose value still has its type tag.
     pub(super) change: KeyChange,
+    /// The write that has made it.
+    pub(super) write: WriteSpan,
     pub(super) details: Details,
     /// `None`: the watch has no previous values.
     pub(super) before: Option<Before>,
@@ -38,16 +41,16 @@ pub(super) fn malformed() -> io::Error {
 }
 
 impl Change {
-    pub(super) fn decode(change: &KeyChange, has_previous: bool) -> io::Result<Change> {
+    pub(super) fn decode(change: &KeyChange, write: WriteSpan, has_previous: bool) -> io::Result<Change> {
         if !has_previous {
             let (details, change) = change.split_details().ok_or_else(malformed)?;
-            return Ok(Change { change, details, before: None });
+            return Ok(Change { change, write, details, before: None });
         }
         let DetailedTransition { transition, details, previous, .. } =
             change.detailed_transition().ok_or_else(malformed)?;
         let before =
             Before { created: transition.created, previous: transition.previous.map(|entry| (previous, entry)) };
-        Ok(Change { change: transition.change, details, before: Some(before) })
+        Ok(Change { change: transition.change, write, details, before: Some(before) })
     }
 
     pub(super) fn outline(&self) -> Outline<'_> {
@@ -75,12 +78,12 @@ impl Change {
     }
 
     /// Formats the change for the output. In text, `REVISION<tab>was<tab>KEY<tab>VALUE` comes first if there is a
-    /// previous value. `is_long`: each revision is followed by the time and user that belong to the line's value.
+    /// previous value, with the revision before the write. `is_long`: each revision is followed by the time and user that belong to the line's value.
     pub(super) fn lines(&self, output: Output, is_long: bool) -> Vec<u8> {
-        let Change { change, details, before } = self;
+        let Change { change, write, details, before } = self;
         let previous = self.previous();
         if output == Output::Json {
-            let mut object = with_provenance(render::typed_change_json(change), details);
+            let mut object = with_write(with_provenance(render::typed_change_json(change), details), *write);
             if let Some(before) = before {
                 object["created"] = before.created.into();
                 object["previous"] = previous.map(|(details, entry)| previous_json(details, entry)).into();
@@ -102,7 +105,7 @@ impl Change {
 
         let mut lines = Vec::new();
         if let Some((details, entry)) = previous {
-            lines.extend(head(change.revision - 1, details, "was"));
+            lines.extend(head(write.first - 1, details, "was"));
             lines.extend(text::entry_line(&entry.key, Some(entry.typed_value())));
         }
         lines.extend(head(change.revision, details, render::change_name(change)));
@@ -112,12 +115,18 @@ impl Change {
 }
 
 /// Formats a change without its value. A watch of keys only has no `provenance`.
-pub(super) fn key_line(change: &KeyChange, provenance: Option<&Provenance>, output: Output, is_long: bool) -> Vec<u8> {
+pub(super) fn key_line(
+    change: &KeyChange,
+    write: WriteSpan,
+    provenance: Option<&Provenance>,
+    output: Output,
+    is_long: bool,
+) -> Vec<u8> {
     let name = render::change_name(change);
     if output == Output::Json {
         let mut object = json!({ "revision": change.revision, "change": name });
         render::put_bytes(object.as_object_mut().expect("it is an object"), "key", &change.key);
-        return line(&with_provenance(object, &Details::new(provenance.cloned(), None)));
+        return line(&with_write(with_provenance(object, &Details::new(provenance.cloned(), None)), write));
     }
 
     let origin = match provenance {
@@ -126,6 +135,24 @@ pub(super) fn key_line(change: &KeyChange, provenance: Option<&Provenance>, outp
         None => "-\t-\t".into(),
     };
     [format!("{}\t{origin}{name}\t", change.revision).into_bytes(), text::entry_line(&change.key, None)].concat()
+}
+
+/// Says once which revisions form a write that has several, because lines of text do not show it. `noted`: the last revision
+/// for which that was said.
+pub(super) fn note_large_write(write: WriteSpan, noted: &mut u64) {
+    if write.first < write.last && write.last > *noted {
+        *noted = write.last;
+        print_note(format_args!("revisions {} to {} are one write", write.first, write.last));
+    }
+}
+
+/// Adds `first_revision` and `last_revision` if the write has several.
+fn with_write(mut object: Value, write: WriteSpan) -> Value {
+    if write.first < write.last {
+        object["first_revision"] = write.first.into();
+        object["last_revision"] = write.last.into();
+    }
+    object
 }
 
 fn user_column(provenance: &Provenance) -> String {

@@ -1,6 +1,6 @@
 //! The recent past: `synod history`, which is a watch with an end, and `get --at`.
 
-use super::changes::{Change, key_line};
+use super::changes::{Change, key_line, note_large_write};
 use super::hints::{key_hint, pattern_hint};
 use super::requests::run_pages;
 use super::show::{show_error, show_reply};
@@ -20,7 +20,7 @@ use synod_command::console::{counted, print, print_all, print_error, print_note}
 use synod_command::request::watched;
 use synod_command::{DataCommand, Form};
 use synod_paxos::Slot;
-use synod_proto::kv::{Answer, Done, KeyChange, Point, Query, Range, RangeContent};
+use synod_proto::kv::{Answer, Done, KeyChange, Point, Query, Range, RangeContent, WriteSpan};
 use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Where to look if the nodes' memory lacks a change.
@@ -35,7 +35,7 @@ const ATTEMPTS_MAX: u64 = 16;
 
 /// Print the recent changes of KEY or a prefix, with old values
 ///
-/// A `was` line shows the key just before a change. Pass its revision to --at of get, list or export. Nodes keep the
+/// A `was` line shows the key just before a write. Pass its revision to --at of get, list or export. Nodes keep the
 /// history in memory, so it does not replace backups. Changes from before protocol version 5 have no time and no user.
 /// --archive and --data-dir read older changes from files, without a cluster and without `was` lines.
 #[derive(Args, Clone, Debug)]
@@ -151,19 +151,28 @@ impl History<'_> {
 
     fn print(&mut self, client: &mut Client, range: &Range) -> Result<(), Error> {
         let History { global, args, after, end, .. } = *self;
+        let mut noted = 0;
+        // As in a read, a revision in the middle of a write stands for all of that write. So its rest is left out.
+        let mut print = |write: WriteSpan, lines: Vec<u8>| {
+            if write.first <= after {
+                self.after = write.last;
+                return Ok(());
+            }
+            note_large_write(write, &mut noted);
+            self.printed += 1;
+            print_all(&lines)
+        };
+
         if args.keys_only {
-            return each_changed_key(global, client, range, after, end, &mut |change| {
-                self.printed += 1;
-                print_all(&key_line(&change, None, global.output, args.long))
+            return each_changed_key(global, client, range, after, end, &mut |change, write| {
+                print(write, key_line(&change, write, None, global.output, args.long))
             });
         }
-
         each_change(global, client, range, after, end, &mut |change| {
             if !change.is_by(args.user.as_deref()) {
                 return Ok(());
             }
-            self.printed += 1;
-            print_all(&change.lines(global.output, args.long))
+            print(change.write, change.lines(global.output, args.long))
         })
     }
 }
@@ -190,17 +199,18 @@ pub(super) fn each_change(
 ) -> Result<(), Error> {
     loop {
         let mut watch = client.watch(range.clone().with_previous().with_details(), Some(after))?;
-        let decode_and_visit = &mut |change| visit(Change::decode(&change, true)?);
+        let decode_and_visit = &mut |change, write| visit(Change::decode(&change, write, true)?);
         let Err(error) = follow(global, client, &mut watch, end, decode_and_visit) else { return Ok(()) };
         let Error::NotDone(failure) = &error else { return Err(error) };
         let Some(oldest) = failure.oldest_revision() else { return Err(error) };
 
         // The watch has failed as "compacted", and could begin again after `oldest`. Either the nodes have dropped
-        // these changes, or those of revision `oldest` do not fit into one reply. In the first case, `changed_keys`
-        // fails too. In the second, split the changed keys into two halves, and read each separately.
+        // these changes, or one revision of that write does not fit into one reply. In the first case, the reads
+        // below fail too. In the second, split the changed keys into two halves, and read each separately.
         let reached = watch.revision();
         let until = oldest.min(end);
-        let middle = match &changed_keys(client, range, reached, until)?[..] {
+        let before = write_at(client, reached + 1)?.first - 1;
+        let middle = match &changed_keys(client, range, before, until)?[..] {
             // The revision that is too large comes after the wanted ones, which have no further change.
             [] if oldest > end => return Ok(()),
             [] | [_] => return Err(error),
@@ -221,7 +231,7 @@ pub(super) fn each_changed_key(
     range: &Range,
     after: u64,
     end: u64,
-    visit: &mut dyn FnMut(KeyChange) -> io::Result<()>,
+    visit: &mut dyn FnMut(KeyChange, WriteSpan) -> io::Result<()>,
 ) -> Result<(), Error> {
     let mut watch = client.watch(Range { content: RangeContent::Keys, ..range.clone() }, Some(after))?;
     follow(global, client, &mut watch, end, visit)
@@ -232,19 +242,64 @@ fn follow(
     client: &Client,
     watch: &mut Watch,
     end: u64,
-    visit: &mut dyn FnMut(KeyChange) -> io::Result<()>,
+    visit: &mut dyn FnMut(KeyChange, WriteSpan) -> io::Result<()>,
 ) -> Result<(), Error> {
     while watch.revision() < end {
         if client.is_interrupted() {
             return Err(Error::Io(io::ErrorKind::Interrupted.into()));
         }
         if let Some(change) = watch.next_within(CHECK_EVERY)?.filter(|change| change.revision <= end) {
-            visit(change).map_err(Error::Io)?;
+            let write = watch.write_of(change.revision);
+            visit(change, write).map_err(Error::Io)?;
         } else if let Some(outage) = watch.outage().filter(|outage| outage.duration > global.timeout) {
             return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1, reason: None }));
         }
     }
     Ok(())
+}
+
+/// The revisions of the write that has `revision`. Only its changes tell whether it is divisible.
+pub(super) fn write_at(client: &mut Client, revision: u64) -> Result<WriteSpan, Error> {
+    let last = last_of_write(client, revision)?;
+
+    // The first revision is above `outside`, and at most `first`. The steps back double until one leaves the write.
+    let mut first = revision;
+    let mut outside = 0;
+    let mut step = 1;
+    while first - outside > 1 {
+        let probed = first.saturating_sub(step).max(outside.midpoint(first));
+        match last_of_write(client, probed) {
+            Ok(end) if end == last => first = probed,
+            Err(error) if !is_compacted(&error) => return Err(error),
+            Ok(_) | Err(_) => outside = probed,
+        }
+        step = step.saturating_mul(2);
+    }
+    Ok(WriteSpan { first, last, is_divisible: false })
+}
+
+/// The revision that a read at `revision` shows, which is the last one of its write.
+fn last_of_write(client: &mut Client, revision: u64) -> Result<u64, Error> {
+    match client.call(RequestOp::Query(Query::Keys(Vec::new()).at(revision)))? {
+        Served::Done(done) => Ok(done.revision),
+        Served::Compacted { after } => Err(Error::NotDone(Failure::compacted(after))),
+        _ => Err(Error::Io(io::Error::other("unexpected reply to a query"))),
+    }
+}
+
+/// The revision that `--at` stands for. It says so if that is later than the one that the user has named.
+pub(in crate::cli) fn revision_to_read(client: &mut Client, point: Point) -> Result<u64, Error> {
+    let Point::Revision(named) = point else { return revision_of(client, point, false) };
+    if last_of_write(client, named)? == named {
+        return Ok(named);
+    }
+
+    let WriteSpan { first, last, .. } = write_at(client, named)?;
+    print_error(&format!(
+        "revisions {first} to {last} are one write, so this is the state after it; --at {} shows the state before",
+        first - 1
+    ));
+    Ok(last)
 }
 
 /// The keys of a range whose versions differ between two revisions, in order.

@@ -2,7 +2,7 @@
 //!
 //! The entries alone would not do, because they also hold writes that were refused or repeated, and no expiries.
 
-use super::changes::{Change, key_line};
+use super::changes::{Change, key_line, note_large_write};
 use crate::cli::archive::{Catalog, Finding, walk};
 use crate::cli::{CliResult, Exit, Global, salvage};
 use std::io;
@@ -204,13 +204,25 @@ impl<'a> Listing<'a> {
         };
 
         let mut lines = Vec::new();
+        let mut noted = 0;
         for change in changes {
-            let is_wanted = self.is_wanted(RestorePoint { revision: change.revision, ..point });
-            let change = Change::decode(&change, false)?;
+            let write = replay.state.write_of(change.revision);
+            let is_wanted = self.is_wanted(RestorePoint { revision: write.first, ..point });
+            let change = Change::decode(&change, write, false)?;
             if is_wanted && change.is_by(self.user.as_deref()) {
+                if write.first < write.last {
+                    progress.end();
+                    note_large_write(write, &mut noted);
+                }
                 self.printed += 1;
                 lines.extend(if self.is_keys_only {
-                    key_line(&change.change, change.details.provenance.as_ref(), self.global.output, self.is_long)
+                    key_line(
+                        &change.change,
+                        write,
+                        change.details.provenance.as_ref(),
+                        self.global.output,
+                        self.is_long,
+                    )
                 } else {
                     change.lines(self.global.output, self.is_long)
                 });

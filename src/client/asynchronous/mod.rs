@@ -64,7 +64,7 @@ pub use lease::Lease;
 pub use lock::{Lock, Once};
 pub use ranges::Entries;
 pub use synod_proto::wire::members::MembersView;
-pub use watch::Watch;
+pub use watch::{Watch, WriteWatch};
 
 /// Maximum number of calls in flight. A cluster accepts no more open writes from one client.
 pub const CALLS_MAX: usize = IN_FLIGHT_MAX as usize;

@@ -7,14 +7,14 @@ use super::mailbox::{Command, Mailbox};
 use super::signal::Signal;
 use super::{BACKLOG_BYTES_MAX, Client, Error};
 use crate::outcome::Outage;
+use crate::unread::{Unread, WholeWrite};
 use futures_core::{FusedStream, Stream};
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use synod_proto::kv::{KeyChange, KeyChanges, Range};
+use synod_proto::kv::{KeyChange, KeyChanges, Range, WriteSpan};
 
 /// The changes of a range: [`Client::watch`]. The stream ends after an error. Dropping it cancels the watch.
 ///
@@ -25,6 +25,10 @@ pub struct Watch {
     /// Keeps the thread running.
     _client: Client,
 }
+
+/// The writes to a range, each as a whole: [`Client::watch_writes`]. Otherwise it is like a [`Watch`].
+#[derive(Debug)]
+pub struct WriteWatch(Watch);
 
 /// Whom a watch serves. The two kinds use different connections, so each has a limit of its own.
 #[derive(Clone, Copy, Debug)]
@@ -49,10 +53,7 @@ pub(super) struct Subscription {
 /// The changes that were received and not read yet.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    changes: VecDeque<KeyChange>,
-    bytes: usize,
-    /// All changes up to this revision were received.
-    received: u64,
+    unread: Unread,
     is_paused: bool,
     has_ended: bool,
     /// Why it has ended, until that was returned.
@@ -61,15 +62,13 @@ pub(super) struct Backlog {
 
 impl Backlog {
     pub(super) fn received(&self) -> u64 {
-        self.received
+        self.unread.received()
     }
 
     /// Adds changes. Returns false if the watch must be paused.
     pub(super) fn push(&mut self, list: KeyChanges) -> bool {
-        self.received = list.revision;
-        self.bytes += list.changes.iter().map(size).sum::<usize>();
-        self.changes.extend(list.changes);
-        self.is_paused = self.bytes >= BACKLOG_BYTES_MAX;
+        self.unread.push(list);
+        self.is_paused = self.unread.bytes() >= BACKLOG_BYTES_MAX;
         !self.is_paused
     }
 
@@ -78,25 +77,18 @@ impl Backlog {
         self.error = Some(error);
     }
 
-    /// The next item of the stream. `None`: there is none yet.
-    fn pop(&mut self) -> Option<Option<Result<KeyChange, Error>>> {
-        match self.changes.pop_front() {
-            Some(change) => {
-                self.bytes -= size(&change);
-                Some(Some(Ok(change)))
-            }
+    /// The next item of a stream whose items `pop` takes. `None`: there is none yet.
+    fn pop<T>(&mut self, pop: fn(&mut Unread) -> Option<T>) -> Option<Option<Result<T, Error>>> {
+        match pop(&mut self.unread) {
+            Some(item) => Some(Some(Ok(item))),
             None => self.has_ended.then(|| self.error.take().map(Err)),
         }
     }
 
     /// Ends a pause if there is room again, and returns whether it did.
     fn resume(&mut self) -> bool {
-        self.bytes <= BACKLOG_BYTES_MAX / 2 && mem::take(&mut self.is_paused)
+        self.unread.bytes() <= BACKLOG_BYTES_MAX / 2 && mem::take(&mut self.is_paused)
     }
-}
-
-fn size(change: &KeyChange) -> usize {
-    size_of::<KeyChange>() + change.key.len() + change.value.as_ref().map_or(0, |value| value.len())
 }
 
 impl Client {
@@ -111,6 +103,20 @@ impl Client {
     /// # Errors
     /// [`Error::NotDone`] if the current revision cannot be read.
     pub async fn watch(&self, range: Range, after: Option<u64>) -> Result<Watch, Error> {
+        self.begin_watch(Range { reports_emptied: false, ..range }, after).await
+    }
+
+    /// As [`Client::watch`], but returns all changes of a write together, however large it is. Use this to keep a copy of a
+    /// range that never shows half of a transaction or flush. The write is collected in this process's memory.
+    ///
+    /// # Errors
+    /// As [`Client::watch`].
+    pub async fn watch_writes(&self, range: Range, after: Option<u64>) -> Result<WriteWatch, Error> {
+        let reports_emptied = !range.content.has_previous();
+        self.begin_watch(Range { reports_emptied, ..range }, after).await.map(WriteWatch)
+    }
+
+    async fn begin_watch(&self, range: Range, after: Option<u64>) -> Result<Watch, Error> {
         let after = match after {
             Some(after) => after,
             None => self.revision().await?,
@@ -122,7 +128,7 @@ impl Client {
 
 impl Subscription {
     pub(super) fn new(mailbox: Arc<Mailbox>, watcher: Watcher, range: Range, after: u64) -> Subscription {
-        let backlog = Backlog { received: after, ..Backlog::default() };
+        let backlog = Backlog { unread: Unread::after(after), ..Backlog::default() };
         let mut subscription = Subscription { mailbox, watcher, range, token: 0, backlog: Signal::new(backlog) };
         subscription.start();
         subscription
@@ -138,7 +144,15 @@ impl Subscription {
     }
 
     pub(super) fn poll_next(&mut self, context: &Context<'_>) -> Poll<Option<Result<KeyChange, Error>>> {
-        let next = self.backlog.poll(context, Backlog::pop);
+        self.poll_item(context, Unread::pop)
+    }
+
+    fn poll_item<T>(
+        &mut self,
+        context: &Context<'_>,
+        pop: fn(&mut Unread) -> Option<T>,
+    ) -> Poll<Option<Result<T, Error>>> {
+        let next = self.backlog.poll(context, |backlog| backlog.pop(pop));
         if self.backlog.with(Backlog::resume) {
             self.start();
         }
@@ -161,8 +175,13 @@ impl Watch {
 
     /// Every change up to this revision was returned. Another watch can continue after it.
     pub fn revision(&self) -> u64 {
-        let unread = |backlog: &mut Backlog| backlog.changes.front().map_or(backlog.received, |next| next.revision - 1);
-        self.subscription.backlog.with(unread)
+        self.subscription.backlog.with(|backlog| backlog.unread.revision())
+    }
+
+    /// The write that has made the last returned change, given that change's revision. All of it was returned once
+    /// [`Watch::revision`] has reached its last revision.
+    pub fn write_of(&self, revision: u64) -> WriteSpan {
+        self.subscription.backlog.with(|backlog| backlog.unread.write_of(revision))
     }
 
     /// Why no node serves the watch. `None`: one does, or the watch is paused or has ended.
@@ -176,7 +195,7 @@ impl Watch {
 
     #[cfg(test)]
     pub(crate) fn backlog_bytes(&self) -> usize {
-        self.subscription.backlog.with(|backlog| backlog.bytes)
+        self.subscription.backlog.with(|backlog| backlog.unread.bytes())
     }
 }
 
@@ -192,5 +211,25 @@ impl FusedStream for Watch {
     fn is_terminated(&self) -> bool {
         let is_over = |backlog: &mut Backlog| backlog.has_ended && backlog.error.is_none();
         self.subscription.backlog.with(is_over)
+    }
+}
+
+impl WriteWatch {
+    /// The next write; `None` after an error was returned. Dropping this future loses no change.
+    pub async fn next(&mut self) -> Option<Result<WholeWrite, Error>> {
+        poll_fn(|context| self.0.subscription.poll_item(context, Unread::pop_write)).await
+    }
+
+    /// As [`Watch::outage`].
+    pub async fn outage(&self) -> Option<Outage> {
+        self.0.outage().await
+    }
+}
+
+impl Stream for WriteWatch {
+    type Item = Result<WholeWrite, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.subscription.poll_item(context, Unread::pop_write)
     }
 }

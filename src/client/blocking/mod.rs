@@ -41,7 +41,7 @@ pub use lock::{Held, Lock, Once};
 #[doc(hidden)]
 pub use pipeline::{Ended, Pipeline};
 pub use ranges::{Entries, Updates};
-pub use watch::Watch;
+pub use watch::{Watch, WriteWatch};
 #[doc(hidden)]
 pub use window::Window;
 

@@ -5,10 +5,10 @@ use crate::calls;
 use crate::options::FOREVER;
 use crate::outcome::{Cause, End, Failure, Outage};
 use crate::pool::Pool;
-use std::collections::VecDeque;
+use crate::unread::{Unread, WholeWrite};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChange, KeyChanges, Range};
+use synod_proto::kv::{KeyChange, Range, WriteSpan};
 use synod_proto::wire::{RequestOp, Served};
 
 /// The only operation of a watch's client.
@@ -21,14 +21,16 @@ const TOKEN: u64 = 1;
 #[derive(Debug)]
 pub struct Watch {
     pool: Pool,
-    /// Changes that were received and not returned yet.
-    waiting: VecDeque<KeyChange>,
-    /// All changes up to this revision were received.
-    received: u64,
+    unread: Unread,
     has_ended: bool,
     /// Why it has ended, until that was returned.
     error: Option<Error>,
 }
+
+/// The writes to a range, each as a whole: [`Client::watch_writes`]. As an iterator it waits for the next write, and ends after
+/// an error.
+#[derive(Debug)]
+pub struct WriteWatch(Watch);
 
 impl Client {
     /// Watches a range. Every change after the revision `after` is returned once, in the order of the revisions, whatever
@@ -43,6 +45,20 @@ impl Client {
     /// # Errors
     /// [`Error::NotDone`] if the present revision cannot be read, and [`Error::Io`].
     pub fn watch(&mut self, range: Range, after: Option<u64>) -> Result<Watch, Error> {
+        self.begin_watch(Range { reports_emptied: false, ..range }, after)
+    }
+
+    /// As [`Client::watch`], but returns all changes of a write together, however large it is. Use this to keep a copy of a
+    /// range that never shows half of a transaction or flush. The write is collected in this process's memory.
+    ///
+    /// # Errors
+    /// As [`Client::watch`].
+    pub fn watch_writes(&mut self, range: Range, after: Option<u64>) -> Result<WriteWatch, Error> {
+        let reports_emptied = !range.content.has_previous();
+        self.begin_watch(Range { reports_emptied, ..range }, after).map(WriteWatch)
+    }
+
+    fn begin_watch(&mut self, range: Range, after: Option<u64>) -> Result<Watch, Error> {
         let after = match after {
             Some(after) => after,
             None => self.revision()?,
@@ -50,7 +66,7 @@ impl Client {
         let options = with_own_ids(self.options.clone()).map_err(Error::Io)?;
         let mut pool = pool(self.new_machine(options), &self.security).map_err(Error::Io)?;
         pool.submit(pool.now(), 0, TOKEN, RequestOp::Watch { range, after }, FOREVER);
-        Ok(Watch { pool, waiting: VecDeque::new(), received: after, has_ended: false, error: None })
+        Ok(Watch { pool, unread: Unread::after(after), has_ended: false, error: None })
     }
 
     /// The revision of the last change in the store.
@@ -69,12 +85,18 @@ impl Watch {
     /// The watch has ended, and all changes before that were returned. [`Cause::Compacted`]: the range must be read again.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<KeyChange>, Error> {
         let until = self.pool.now() + timeout;
-        self.next_until(Some(until))
+        self.next_until(Some(until), Unread::pop)
     }
 
     /// Every change up to this revision was returned. Another watch can go on after it.
     pub fn revision(&self) -> u64 {
-        self.waiting.front().map_or(self.received, |next| next.revision - 1)
+        self.unread.revision()
+    }
+
+    /// The write that has made the last returned change, given that change's revision. All of it was returned once
+    /// [`Watch::revision`] has reached its last revision.
+    pub fn write_of(&self, revision: u64) -> WriteSpan {
+        self.unread.write_of(revision)
     }
 
     /// Why no node serves the watch, as far as the last call has found. `None`: one does.
@@ -82,10 +104,18 @@ impl Watch {
         self.pool.machine(0).outage(self.pool.now(), TOKEN)
     }
 
-    fn next_until(&mut self, until: Option<Time>) -> Result<Option<KeyChange>, Error> {
+    /// The next item of an iterator whose items `pop` takes.
+    fn next_item<T>(&mut self, pop: fn(&mut Unread) -> Option<T>) -> Option<Result<T, Error>> {
+        if self.has_ended && self.error.is_none() && self.unread.is_empty() {
+            return None;
+        }
+        self.next_until(None, pop).transpose()
+    }
+
+    fn next_until<T>(&mut self, until: Option<Time>, pop: fn(&mut Unread) -> Option<T>) -> Result<Option<T>, Error> {
         loop {
-            if let Some(change) = self.waiting.pop_front() {
-                return Ok(Some(change));
+            if let Some(item) = pop(&mut self.unread) {
+                return Ok(Some(item));
             }
             if self.has_ended {
                 let closed = || Error::NotDone(Failure::new(Cause::Closed, "the watch has ended"));
@@ -112,10 +142,7 @@ impl Watch {
 
         for completion in completions {
             match completion.end {
-                End::Done(Served::Changes(KeyChanges { revision, changes, .. })) => {
-                    self.received = revision;
-                    self.waiting.extend(changes);
-                }
+                End::Done(Served::Changes(list)) => self.unread.push(list),
                 end => self.end(Error::NotDone(calls::watch_failure(end))),
             }
         }
@@ -132,9 +159,30 @@ impl Iterator for Watch {
     type Item = Result<KeyChange, Error>;
 
     fn next(&mut self) -> Option<Result<KeyChange, Error>> {
-        if self.has_ended && self.error.is_none() && self.waiting.is_empty() {
-            return None;
-        }
-        self.next_until(None).transpose()
+        self.next_item(Unread::pop)
+    }
+}
+
+impl WriteWatch {
+    /// The next write. `None`: none was complete within `timeout`, which may be zero.
+    ///
+    /// # Errors
+    /// The watch has ended, and all complete writes before that were returned.
+    pub fn next_within(&mut self, timeout: Duration) -> Result<Option<WholeWrite>, Error> {
+        let until = self.0.pool.now() + timeout;
+        self.0.next_until(Some(until), Unread::pop_write)
+    }
+
+    /// As [`Watch::outage`].
+    pub fn outage(&self) -> Option<Outage> {
+        self.0.outage()
+    }
+}
+
+impl Iterator for WriteWatch {
+    type Item = Result<WholeWrite, Error>;
+
+    fn next(&mut self) -> Option<Result<WholeWrite, Error>> {
+        self.0.next_item(Unread::pop_write)
     }
 }

@@ -9,7 +9,8 @@ use crate::write_id::WriteId;
 use crate::writes::Writes;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::wire::{Code, Frame, Request, Served};
+use synod_proto::versions::Capability;
+use synod_proto::wire::{Code, Frame, Request, RequestOp, Served};
 
 /// Whether an operation can be sent to a connected endpoint.
 pub(super) enum Readiness {
@@ -80,8 +81,10 @@ impl ClientMachine {
     fn send(&mut self, now: Time, serial: u64, endpoint: usize, effects: &mut Vec<Effect>) {
         let operation = self.operations.get_mut(serial).expect("taken from the queue, still there");
         let timeout = self.options.attempt_timeout;
-        let (attempt, request) = begin_attempt(now, serial, operation, endpoint, timeout, &self.writes);
-        if operation.is_watch() {
+        let (attempt, mut request) = begin_attempt(now, serial, operation, endpoint, timeout, &self.writes);
+        if let RequestOp::Watch { range, .. } = &mut request.op {
+            // A node of version 8 does not know the request, and sends a delete for each key instead.
+            range.reports_emptied &= Capability::ContinuedRevisions.is_in(self.links.version_of(endpoint));
             self.links.start_keepalive(endpoint, now);
         }
         effects.push(Effect::Send { endpoint, request_id: attempt.request_id, frame: Frame::Request(request) });

@@ -40,6 +40,7 @@ pub(crate) fn changes(state: &State, range: &Range, after: u64) -> Outcome {
                 value: change.to_bytes(),
             })
             .collect(),
+        ..KeyChanges::default()
     }))
 }
 

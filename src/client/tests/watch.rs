@@ -16,7 +16,12 @@ const SILENCE_MS: u64 = 25_000;
 /// A list with a change of `k` at each of these revisions, which reports everything up to `revision`.
 fn changes(revision: u64, changed_at: &[u64]) -> Outcome {
     let change = |revision: &u64| KeyChange { revision: *revision, key: Bytes::from_static(b"k"), value: None };
-    Outcome::Done(Served::Changes(KeyChanges { revision, age_ms: 1, changes: changed_at.iter().map(change).collect() }))
+    Outcome::Done(Served::Changes(KeyChanges {
+        revision,
+        age_ms: 1,
+        changes: changed_at.iter().map(change).collect(),
+        ..KeyChanges::default()
+    }))
 }
 
 fn compacted(after: u64) -> Outcome {

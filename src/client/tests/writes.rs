@@ -256,7 +256,12 @@ fn the_caller_names_no_writes() {
 
 fn changes(revision: u64, of: &[u64]) -> Outcome {
     let change = |revision: &u64| KeyChange { revision: *revision, key: "k".into(), value: None };
-    Outcome::Done(Served::Changes(KeyChanges { revision, age_ms: 0, changes: of.iter().map(change).collect() }))
+    Outcome::Done(Served::Changes(KeyChanges {
+        revision,
+        age_ms: 0,
+        changes: of.iter().map(change).collect(),
+        ..KeyChanges::default()
+    }))
 }
 
 impl Script {

@@ -72,7 +72,7 @@ pub use programs::run::{Access, Ran, Run, SpaceCheck, Terms};
 pub(crate) use programs::run::{Ended, UnitTimes};
 pub use reads::collections::CollectionVersion;
 pub(crate) use reads::filling::Filled;
-pub(crate) use reads::old_read::OldRead;
+pub(crate) use reads::old_read::{OldRead, Searches};
 pub(crate) use reads::past::{NoRevision, PastChange, Step};
 pub use reads::replayed::{ReplacedCollection, ReplayedChange};
 pub use state::State;

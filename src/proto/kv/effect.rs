@@ -77,6 +77,8 @@ pub struct Effects<B = Bytes> {
     /// Whether the program set its deadlines only under a condition, as when it takes a lock. A single voter then does
     /// not count its downtime towards them, so that a lock does not expire early.
     pub is_conditional: bool,
+    /// Whether several Redis units have changed keys, and each only one (version 9). An undo may then take back any of them.
+    pub is_divisible: bool,
     /// False only if no effect [may touch a string](Effect::may_touch_string), so that estimates can skip thousands of
     /// elements. It is not encoded: the writer and the decoder derive it.
     pub may_touch_strings: bool,

@@ -5,6 +5,7 @@
 //!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types. [`history`]: old values.
 //! * `subject`: the description of each write, from which its cost and its rights follow.
 //! * [`author`]: the user of a write. [`details`]: the time and user of a change. [`moment`]: times in the history.
+//! * `write_span`: the revisions of one write, and the ranges that it has emptied.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
 
@@ -25,6 +26,7 @@ mod subject;
 pub mod txn;
 pub mod typed;
 mod value;
+mod write_span;
 
 pub use author::{Author, UserNumber};
 pub use command::{
@@ -43,3 +45,4 @@ pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
 pub use subject::Subject;
 pub use txn::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};
 pub use typed::TypedValue;
+pub use write_span::{Emptied, WriteSpan};

@@ -6,6 +6,7 @@ use super::details::DETAILS_BYTES_MAX;
 use super::lease::LeaseQuery;
 use super::moment::Moment;
 use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, Versioned};
+use super::write_span::{Emptied, WriteSpan};
 use bytes::Bytes;
 
 /// Maximum number of keys in one [`Query::Keys`].
@@ -41,7 +42,7 @@ pub enum Query {
     /// Version 4: keys as they were at a recent revision. A page may be empty and still have a next one. Entries have
     /// TTLs only if the range asks for details. The TTL is then the time that would be left now, or 0 if it has passed.
     At {
-        /// The revision.
+        /// The revision. One in the middle of a [write](WriteSpan) stands for the last one of that write.
         revision: u64,
         /// [`Query::Keys`] or [`Query::Range`].
         query: Box<Query>,
@@ -63,6 +64,9 @@ pub struct Range {
     pub content: RangeContent,
     /// From the last key to the first.
     pub reverse: bool,
+    /// Version 9, only for watches without previous values: report [`KeyChanges::emptied`] in place of a delete for each key.
+    #[doc(hidden)]
+    pub reports_emptied: bool,
 }
 
 /// What a range returns of each key.
@@ -126,7 +130,7 @@ pub struct Entry {
 /// One change of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyChange {
-    /// The store's revision with this change. The changes of one transaction have the same.
+    /// The store's revision with this change. The changes of one write have the same, unless it is [large](WriteSpan).
     pub revision: u64,
     /// The key.
     pub key: Bytes,
@@ -143,11 +147,23 @@ pub struct KeyChanges {
     pub age_ms: u32,
     /// The changes. All changes of one revision are in the same list. An empty list reports progress.
     pub changes: Vec<KeyChange>,
+    /// Version 9: the writes that have a change here, or of which earlier lists may have had a part. Those that are
+    /// [`WriteSpan::single`] are left out.
+    pub writes: Box<[WriteSpan]>,
+    /// Version 9: the parts of the range that were emptied, if the watch has asked for that.
+    pub emptied: Box<[Emptied]>,
 }
 
 impl Default for Range {
     fn default() -> Range {
-        Range { start: Bytes::new(), end: Bytes::new(), limit: 0, content: RangeContent::Values, reverse: false }
+        Range {
+            start: Bytes::new(),
+            end: Bytes::new(),
+            limit: 0,
+            content: RangeContent::Values,
+            reverse: false,
+            reports_emptied: false,
+        }
     }
 }
 
@@ -199,6 +215,21 @@ impl KeyChange {
     /// About how much memory the change takes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<KeyChange>() + self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+impl KeyChanges {
+    /// Whether one of the changes or emptied ranges belongs to `write`.
+    pub fn has_news_of(&self, write: WriteSpan) -> bool {
+        let next = self.changes.get(self.changes.partition_point(|change| change.revision < write.first));
+        next.is_some_and(|change| change.revision <= write.last)
+            || self.emptied.iter().any(|emptied| write.contains(emptied.revision))
+    }
+
+    /// About how much memory the changes and emptied ranges take.
+    pub fn memory_bytes(&self) -> usize {
+        let changes = self.changes.iter().map(KeyChange::memory_bytes);
+        changes.chain(self.emptied.iter().map(Emptied::memory_bytes)).sum()
     }
 }
 

@@ -37,6 +37,7 @@ const SERVED_UNWATCHED: u8 = 8;
 const SERVED_MEMBERS: u8 = 9;
 const SERVED_REPLY_PART: u8 = 10;
 const SERVED_NEXT_PART: u8 = 11;
+const SERVED_CHANGES_OF_WRITES: u8 = 20;
 
 const ANSWER_OPENED: u8 = 1;
 const ANSWER_CLOSED: u8 = 2;
@@ -172,9 +173,14 @@ fn put_served(served: &Served, out: &mut Writer<'_>) {
             out.u8(SERVED_NODES);
             put_nodes(list, out);
         }
-        Served::Changes(changes) => {
+        Served::Changes(changes) if changes.writes.is_empty() && changes.emptied.is_empty() => {
             out.u8(SERVED_CHANGES);
             put_changes(changes, out);
+        }
+        Served::Changes(changes) => {
+            out.u8(SERVED_CHANGES_OF_WRITES);
+            put_changes(changes, out);
+            super::write_span::put_writes(changes, out);
         }
         Served::Compacted { after } => {
             out.u8(SERVED_COMPACTED);
@@ -213,6 +219,7 @@ fn take_served(from: &mut Reader<'_>) -> Result<Served, DecodeError> {
         }
         SERVED_NODES => Served::Nodes(take_nodes(from)?),
         SERVED_CHANGES => Served::Changes(take_changes(from)?),
+        SERVED_CHANGES_OF_WRITES => Served::Changes(super::write_span::take_writes(take_changes(from)?, from)?),
         SERVED_COMPACTED => Served::Compacted { after: from.count("after")? },
         SERVED_UNWATCHED => Served::Unwatched,
         SERVED_REPLY_PART => Served::ReplyPart { offset: from.u32("offset")?, part: take_value(from, "part")? },
@@ -250,7 +257,7 @@ fn take_changes(from: &mut Reader<'_>) -> Result<KeyChanges, DecodeError> {
             value: if from.flag("has value")? { Some(take_value(from, "value")?) } else { None },
         });
     }
-    Ok(KeyChanges { revision, age_ms, changes })
+    Ok(KeyChanges { revision, age_ms, changes, ..KeyChanges::default() })
 }
 
 fn put_done(done: &Done, out: &mut Writer<'_>) {

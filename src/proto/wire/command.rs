@@ -53,6 +53,7 @@ const OP_UNWATCH: u8 = 24;
 const OP_MEMBERS: u8 = 25;
 const OP_ELEMENTS: u8 = 26;
 const OP_INIT: u8 = 27;
+const OP_WATCH_EMPTIED: u8 = 29;
 // Ops that only a node may forward, because a program carries the rights of its user.
 const OP_PROGRAM: u8 = 32;
 const OP_READ_PROGRAM: u8 = 33;
@@ -431,7 +432,7 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
             request.put(out);
         }
         RequestOp::Watch { range, after } => {
-            out.u8(OP_WATCH);
+            out.u8(if range.reports_emptied { OP_WATCH_EMPTIED } else { OP_WATCH });
             put_range(range, out);
             out.u64(*after);
         }
@@ -461,6 +462,10 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         OP_MEMBERS => RequestOp::Members(Box::new(Field::take(from, "members op")?)),
         OP_INIT => RequestOp::Init(Box::new(Field::take(from, "trial")?)),
         OP_WATCH => RequestOp::Watch { range: take_range(from)?, after: from.count("after")? },
+        OP_WATCH_EMPTIED => {
+            let range = Range { reports_emptied: true, ..take_range(from)? };
+            RequestOp::Watch { range, after: from.count("after")? }
+        }
         OP_UNWATCH => RequestOp::Unwatch { request_id: from.u64("request id")? },
         OP_ELEMENTS => {
             RequestOp::Elements { key: take_key(from)?, version: from.u64("version")?, rank: from.u64("rank")? }
@@ -593,5 +598,6 @@ fn take_range(from: &mut Reader<'_>) -> Result<Range, DecodeError> {
             byte => return Err(DecodeError::Unknown { field: "content", byte }),
         },
         reverse: from.flag("reverse")?,
+        reports_emptied: false,
     })
 }

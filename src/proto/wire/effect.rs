@@ -32,6 +32,9 @@ const KEPT_BYTES: usize = 64 << 10;
 /// no memory estimate counts.
 const LARGE_BYTES: usize = 1 << 20;
 
+const FLAG_CONDITIONAL: u8 = 1;
+const FLAG_DIVISIBLE: u8 = 2;
+
 const DEADLINE_NEVER: u8 = 0;
 const DEADLINE_AT: u8 = 1;
 const DEADLINE_KEEP: u8 = 2;
@@ -285,7 +288,7 @@ impl<B: AsRef<[u8]>> Effects<B> {
 
 pub(super) fn put_effects(effects: &Effects<impl AsRef<[u8]>>, out: &mut Writer<'_>) {
     effects.base.put(out);
-    out.flag(effects.is_conditional);
+    out.u8((u8::from(effects.is_conditional) * FLAG_CONDITIONAL) | (u8::from(effects.is_divisible) * FLAG_DIVISIBLE));
     put_value(effects.encoded.as_ref(), out);
     out.flag(effects.reply.is_some());
     if let Some(reply) = &effects.reply {
@@ -295,7 +298,13 @@ pub(super) fn put_effects(effects: &Effects<impl AsRef<[u8]>>, out: &mut Writer<
 
 pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Effects<B>, DecodeError> {
     let base = Slot::take(from, "base")?;
-    let is_conditional = from.flag("conditional")?;
+    let flags = from.u8("flags of effects")?;
+    if flags & !(FLAG_CONDITIONAL | FLAG_DIVISIBLE) != 0 {
+        return Err(DecodeError::OutOfRange { field: "flags of effects", value: flags.into() });
+    }
+    let is_conditional = flags & FLAG_CONDITIONAL != 0;
+    let is_divisible = flags & FLAG_DIVISIBLE != 0;
+
     let encoded: B = take_value(from, "effects")?;
     let may_touch_strings = check_all(encoded.as_ref())?;
     let reply = if from.flag("has reply")? {
@@ -303,7 +312,7 @@ pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
     } else {
         None
     };
-    Ok(Effects { base, is_conditional, may_touch_strings, encoded, reply })
+    Ok(Effects { base, is_conditional, is_divisible, may_touch_strings, encoded, reply })
 }
 
 /// Returns [`Effects::may_touch_strings`].

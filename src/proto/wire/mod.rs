@@ -50,6 +50,7 @@ pub mod transfer;
 mod txn;
 pub mod version_8;
 mod version_zero;
+mod write_span;
 
 pub use bytes::DecodeError;
 pub use cause::RefusalCause;

@@ -361,6 +361,9 @@ impl RequestOp {
                 check_counter("slot", at_least.0)
             }
             RequestOp::Watch { range, after } => {
+                if range.reports_emptied && range.content.has_previous() {
+                    return Err((Code::BadRequest, "a watch with previous values has a delete for each key".into()));
+                }
                 check_range(range)?;
                 check_counter("revision", *after)
             }

@@ -3,14 +3,17 @@
 //! They refuse a tagged field. So a sender moves each meaning into the field in which they look for it, and a receiver moves
 //! it back. No other code knows these spellings.
 
-use super::{Outcome, Progress, QuotaLimit, RefusalCause};
+use super::{Outcome, Progress, QuotaLimit, RefusalCause, Served};
 use synod_paxos::NodeId;
 
 /// The lowest byte of a quota that was lowered.
 const LOWERED_MARK: u64 = 0x4d;
 
-/// Moves the cause of a refusal into its detail.
+/// Moves the cause of a refusal into its detail. The changes of a watch lose their writes, which version 8 cannot name.
 pub fn write_outcome(outcome: &mut Outcome) {
+    if let Outcome::Done(Served::Changes(list)) = outcome {
+        list.writes = Box::default();
+    }
     if let Outcome::NotDone { cause, detail, .. } = outcome
         && let Some(cause) = cause.take()
         && !has_words(detail, cause)

@@ -87,6 +87,7 @@ fn query(lease: String, rng: &mut Rng) -> Query {
             limit: rng.u32(0..3),
             content: [RangeContent::Values, RangeContent::Count][rng.usize(0..2)],
             reverse: rng.bool(),
+            reports_emptied: false,
         })
         .into(),
     }

@@ -143,6 +143,7 @@ fn range(rng: &mut Rng) -> Range {
         limit: rng.u32(0..6),
         content: [RangeContent::Values, RangeContent::Keys, RangeContent::Count][rng.usize(0..3)],
         reverse: rng.bool(),
+        reports_emptied: false,
     }
 }
 

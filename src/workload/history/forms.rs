@@ -313,6 +313,7 @@ fn range(value: &Value) -> Option<Range> {
             Some(_) => return None,
         },
         reverse: value.get("reverse") == Some(&Value::Bool(true)),
+        reports_emptied: false,
     })
 }
 
@@ -401,6 +402,7 @@ pub(crate) fn changes(value: &Value) -> Option<KeyChanges> {
         revision: value.get("revision")?.as_u64()?,
         age_ms: 0,
         changes: items(Some(value.get("changes")?), change)?,
+        ..KeyChanges::default()
     })
 }
 

@@ -181,7 +181,12 @@ fn change_of_a(submission: &Submission, _: usize) -> Option<Ended> {
         key: Bytes::from_static(b"a"),
         value: (revision <= 10).then(|| Bytes::from_static(b"new")),
     };
-    Some(Ended::Done(Served::Changes(KeyChanges { revision, age_ms: 0, changes: vec![change] })))
+    Some(Ended::Done(Served::Changes(KeyChanges {
+        revision,
+        age_ms: 0,
+        changes: vec![change],
+        ..KeyChanges::default()
+    })))
 }
 
 #[test]

@@ -137,6 +137,7 @@ fn replies() -> Vec<(&'static str, u64, Reply)> {
         revision: 17,
         age_ms: 4,
         changes: vec![change(15, "color", Some(bytes("blue"))), change(17, "cost", None)],
+        ..KeyChanges::default()
     };
     let to_watch = |served| Reply { outcome: Outcome::Done(served), leader: None };
     let too_late = Outcome::NotDone { code: Code::TooLate, retry_after_ms: 0, detail: String::new(), cause: None };

@@ -63,6 +63,7 @@ fn effects(stamp: Stamp) -> Entry {
         op: Op::Effects(Effects {
             base: Slot(8),
             is_conditional: false,
+            is_divisible: false,
             may_touch_strings: writer.may_touch_strings(),
             encoded: writer.finish(),
             reply: None,

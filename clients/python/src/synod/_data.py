@@ -189,6 +189,8 @@ class Event:
     changes: list[Change]
     is_initial: bool = False
     """This is the first event of a watch with `initial`. It has one change for each key that exists at `revision`."""
+    is_continued: bool = False
+    """The next event belongs to the same write. Only a very large Redis write has several revisions."""
 
 
 class Snapshot(dict[str, str]):

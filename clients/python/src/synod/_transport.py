@@ -47,6 +47,8 @@ class Request:
     """On the monotonic clock. None: the client's timeout applies."""
     attempt_timeout: float | None = None
     is_stream: bool = False
+    wants_emptied: bool = False
+    """A watch reports a flush once, in place of a delete for each key."""
     is_long_poll: bool = False
     """The node is expected to be silent for a while."""
     retries: bool = True
@@ -153,10 +155,10 @@ class Transport:
         deadline = request.deadline or time.monotonic() + self.settings.timeout
         return await self._retry(request, message_of(request), deadline)
 
-    async def open_stream(self, path: str) -> Reply:
+    async def open_stream(self, path: str, wants_emptied: bool) -> Reply:
         """Sends the request of a watch when its turn has come."""
         openings = self.streams().openings
-        request = Request("GET", path, is_stream=True)
+        request = Request("GET", path, is_stream=True, wants_emptied=wants_emptied)
         try:
             if (turn := openings.enter(request)) and not self.closed.is_set():
                 await turn.wait(math.inf)
@@ -325,6 +327,8 @@ def jittered(seconds: float) -> float:
 
 def message_of(request: Request) -> Message:
     headers = f"Idempotency-Key: {os.urandom(16).hex()}\r\n" if request.once else ""
+    if request.wants_emptied:
+        headers += "Synod-Emptied: true\r\n"
     body = None if request.body is None else encode_json(request.body).encode()
     return Message(request.method, request.path, headers, body)
 

@@ -4,8 +4,10 @@ import json
 import os
 import time
 import warnings
+from collections import deque
+from dataclasses import dataclass, replace
 
-from ._data import Change, Event, Json, Snapshot, changes_of, escape
+from ._data import Change, Event, Json, Snapshot, changes_of, escape, text_of, to_bytes
 from ._errors import CompactedError, NotDoneError, UnavailableError
 from ._transport import NETWORK_ERRORS, Reply, Transport, jittered
 
@@ -20,11 +22,31 @@ LAG_MAX = 0.1
 SKIPPING_MAX = 1.0
 
 
+@dataclass(frozen=True)
+class Emptying(Event):
+    """An event that empties ranges before its changes. Only `follow` asks for these."""
+
+    ranges: tuple[tuple[bytes, bytes], ...] = ()
+    """Each has its first key, and the key after its last one. An empty end is no bound."""
+
+    def covers(self, key: str) -> bool:
+        data = to_bytes(key)
+        return any(start <= data and (not end or data < end) for start, end in self.ranges)
+
+
+def event_of(fields: Json) -> Event:
+    if emptied := fields.get("emptied"):
+        ranges = tuple((to_bytes(text_of(it, "start")), to_bytes(text_of(it, "end"))) for it in emptied)
+        return Emptying(fields["revision"], changes_of(fields), ranges=ranges)
+    return Event(fields["revision"], changes_of(fields))
+
+
 class Stream:
     """The server-sent events of a watch, from one node at a time."""
 
-    def __init__(self, transport: Transport, query: str) -> None:
+    def __init__(self, transport: Transport, query: str, wants_emptied: bool) -> None:
         self._transport = transport
+        self._wants_emptied = wants_emptied
         self._path = "/v1/watch?" + query
         self._reply: Reply | None = None
         self._pid = 0  # of the process that has last opened the stream
@@ -47,7 +69,7 @@ class Stream:
             await self._transport.closed.wait(pause)
         self._pid = os.getpid()
         try:
-            self._reply = await self._transport.open_stream(self._path + position)
+            self._reply = await self._transport.open_stream(self._path + position, self._wants_emptied)
         except NotDoneError as error:
             self._opens_at = time.monotonic() + jittered(PAUSE)
             if isinstance(error, UnavailableError) or self._transport.closed.is_set():
@@ -110,15 +132,24 @@ class Stream:
 
 class Watch:
     def __init__(
-        self, transport: Transport, key: str | bytes, is_prefix: bool, after: int | None, initial: bool
+        self,
+        transport: Transport,
+        key: str | bytes,
+        is_prefix: bool,
+        after: int | None,
+        initial: bool,
+        wants_emptied: bool = False,
     ) -> None:
         if is_prefix and isinstance(is_prefix, str | bytes) and not key:
             warnings.warn("this watches every key: prefix is True or False, and the key is the prefix", stacklevel=3)
         self._closed = transport.closed
-        self._stream = Stream(transport, f"{'prefix' if is_prefix else 'key'}={escape(key)}")
+        self._stream = Stream(transport, f"{'prefix' if is_prefix else 'key'}={escape(key)}", wants_emptied)
         self._after = after
         self._needs_initial = initial
         self._present: dict[str, Change] = {}  # the initial keys that the current stream has sent so far
+        self._ready: deque[Event] = deque()
+        self._held: Event | None = None  # waits until it is known whether its write has another event
+        self._write_end = 0  # the last revision of the latest write that has several
 
     async def next(self) -> Event | None:
         """None: the client is closed."""
@@ -130,7 +161,7 @@ class Watch:
         return None
 
     def must_open(self) -> bool:
-        return not self._stream.is_open
+        return not self._ready and not self._stream.is_open
 
     async def open(self) -> None:
         self._present = {}
@@ -139,22 +170,33 @@ class Watch:
 
     async def read(self, timeout: float) -> Event | None:
         """The next event of the current stream. None means the same as in `Stream.next`."""
-        while received := await self._stream.next(timeout):
+        while not self._ready and (received := await self._stream.next(timeout)):
             name, fields = received
             self._after = fields.get("revision", self._after)
-            if name == "change":
-                return Event(fields["revision"], changes_of(fields))
             if name == "initial":
                 self._collect(changes_of(fields))
             elif name == "progress" and self._needs_initial:  # the initial keys are complete
-                event = Event(fields["revision"], list(self._present.values()), is_initial=True)
+                self._ready.append(Event(fields["revision"], list(self._present.values()), is_initial=True))
                 self._needs_initial = False
                 self._present = {}
-                return event
-        return None
+            elif name in ("change", "progress"):
+                self._advance(fields, is_change=name == "change")
+        return self._ready.popleft() if self._ready else None
 
     def close(self) -> None:
         self._stream.close()
+
+    def _advance(self, fields: Json, is_change: bool) -> None:
+        revision = fields["revision"]
+        if self._held and (is_change or revision >= self._write_end):
+            self._ready.append(replace(self._held, is_continued=is_change and revision <= self._write_end))
+            self._held = None
+
+        self._write_end = max(self._write_end, fields.get("last_revision", 0))
+        if is_change and revision < self._write_end:
+            self._held = event_of(fields)
+        elif is_change:
+            self._ready.append(event_of(fields))
 
     def _collect(self, changes: list[Change]) -> None:
         """A later page corrects the keys that have changed since an earlier one."""
@@ -174,7 +216,7 @@ class Follower:
         self._collections: dict[str, str] = {}
         self._revision = 0
         self._caught_up = 0.0  # when no event was last left to apply
-        self._has_news = False  # the consumer has not got the current values
+        self._has_news = False  # the consumer has not got the current values, and no write is half applied
 
     async def next(self) -> Snapshot | None:
         """None: the client is closed."""
@@ -201,7 +243,7 @@ class Follower:
         self._watch.close()
 
     def _new_watch(self) -> Watch:
-        return Watch(self._transport, self._prefix, is_prefix=True, after=None, initial=True)
+        return Watch(self._transport, self._prefix, is_prefix=True, after=None, initial=True, wants_emptied=True)
 
     async def _open(self) -> None:
         try:
@@ -214,7 +256,7 @@ class Follower:
         until = time.monotonic() + SKIPPING_MAX
         while event := await self._watch.read(0):
             self._apply(event)
-            if time.monotonic() > until:
+            if self._has_news and time.monotonic() > until:
                 return
         self._caught_up = time.monotonic()
 
@@ -222,6 +264,10 @@ class Follower:
         if event.is_initial:
             self._values.clear()
             self._collections.clear()
+        if isinstance(event, Emptying):
+            for key in list(filter(event.covers, self._values)):
+                del self._values[key]
+                self._collections.pop(key, None)
 
         for change in event.changes:
             if change.value is None:
@@ -234,4 +280,4 @@ class Follower:
                 self._collections[change.key] = change.type
 
         self._revision = event.revision
-        self._has_news = True
+        self._has_news = not event.is_continued

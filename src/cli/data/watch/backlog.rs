@@ -9,14 +9,17 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 use synod_client::blocking::Error;
-use synod_proto::kv::KeyChange;
+use synod_proto::kv::{KeyChange, WriteSpan};
 
 /// Bytes of changes that wait here. Further ones wait at the node, for as long as it remembers them.
 const BYTES_MAX: usize = 64 << 20;
 /// The thread looks after this time whether it is still needed.
 const LOOK: Duration = Duration::from_millis(500);
 
-type Item = Result<KeyChange, Error>;
+/// A change, and the write that has made it.
+pub(super) type Received = (KeyChange, WriteSpan);
+
+type Item = Result<Received, Error>;
 
 /// Received changes, in order. Dropping them ends the thread.
 pub(super) struct Backlog(Arc<Shared>);
@@ -38,7 +41,7 @@ struct Queue {
 impl Backlog {
     /// Receives what `next` returns, until that is an error. `next` must wait no longer than the time that it is given.
     pub(super) fn of(
-        mut next: impl FnMut(Duration) -> Result<Option<KeyChange>, Error> + Send + 'static,
+        mut next: impl FnMut(Duration) -> Result<Option<Received>, Error> + Send + 'static,
     ) -> io::Result<Backlog> {
         let shared = Arc::new(Shared::default());
         let receiver = shared.clone();
@@ -92,7 +95,7 @@ impl Shared {
 }
 
 fn bytes_of(item: &Item) -> usize {
-    item.as_ref().map_or(0, KeyChange::memory_bytes)
+    item.as_ref().map_or(0, |(change, _)| change.memory_bytes() + size_of::<WriteSpan>())
 }
 
 #[cfg(test)]
@@ -108,11 +111,11 @@ mod tests {
             key: Bytes::from_static(b"k"),
             value: Some(Bytes::from(vec![0; BYTES_MAX / 4])),
         };
-        let backlog = Backlog::of(move |_| Ok(revisions.next().map(change))).unwrap();
+        let backlog = Backlog::of(move |_| Ok(revisions.next().map(|at| (change(at), WriteSpan::single(at))))).unwrap();
         thread::sleep(Duration::from_millis(20));
         assert!(backlog.0.lock().items.len() <= 4);
         for revision in 1..=20 {
-            let next = backlog.next(Duration::from_secs(120)).expect("another change").unwrap();
+            let (next, _) = backlog.next(Duration::from_secs(120)).expect("another change").unwrap();
             assert_eq!(next.revision, revision);
         }
         assert!(backlog.next(Duration::from_millis(1)).is_none());

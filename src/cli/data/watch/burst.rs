@@ -1,10 +1,10 @@
 //! Several changes for which the command runs once: `--debounce`.
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, Received};
 use std::time::Duration;
 use synod_client::blocking::Error;
 use synod_platform::boottime;
-use synod_proto::kv::KeyChange;
+use synod_proto::kv::{KeyChange, WriteSpan};
 
 /// A burst ends after this number of quiet times at the latest, or steady changes would keep the command from running.
 const QUIET_TIMES_MAX: u32 = 10;
@@ -12,17 +12,20 @@ const QUIET_TIMES_MAX: u32 = 10;
 /// Consecutive changes, of which only the last is kept.
 pub(super) struct Burst {
     pub(super) last: KeyChange,
+    /// The write that has made `last`.
+    pub(super) write: WriteSpan,
     pub(super) count: u64,
     pub(super) first_revision: u64,
 }
 
 impl Burst {
-    pub(super) fn of(change: KeyChange) -> Burst {
-        Burst { first_revision: change.revision, last: change, count: 1 }
+    pub(super) fn of((change, write): Received) -> Burst {
+        Burst { first_revision: change.revision, last: change, write, count: 1 }
     }
 
-    pub(super) fn add(&mut self, change: KeyChange) {
+    pub(super) fn add(&mut self, (change, write): Received) {
         self.last = change;
+        self.write = write;
         self.count += 1;
     }
 
@@ -60,7 +63,7 @@ mod tests {
 
     #[test]
     fn steady_changes_do_not_prolong_a_burst_forever() {
-        let change = |revision| KeyChange { revision, key: "k".into(), value: None };
+        let change = |revision| (KeyChange { revision, key: "k".into(), value: None }, WriteSpan::single(revision));
         let mut revisions = 2..;
         let backlog = Backlog::of(move |_| {
             thread::sleep(Duration::from_millis(1));

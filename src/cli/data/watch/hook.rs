@@ -75,7 +75,7 @@ impl Hook<'_> {
     fn run_job(&self, last: &Change, count: u64) -> io::Result<ExitStatus> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).envs(self.global.variables());
-        command.env("SYNOD_CHANGES", count.to_string());
+        command.env("SYNOD_CHANGES", count.to_string()).env("SYNOD_LAST_REVISION", last.write.last.to_string());
         let (change, collection) = untagged(&last.change);
         let type_name = change.value.as_ref().map(|_| collection.unwrap_or("string"));
         set_variable(&mut command, "SYNOD_TYPE", type_name.map(str::as_bytes), "");

@@ -13,7 +13,7 @@ mod present;
 use super::changes::{Change, key_line};
 use crate::cli::data::show::show_error;
 use crate::cli::{CliError, CliResult, Exit, Global, Output, inherit};
-use backlog::Backlog;
+use backlog::{Backlog, Received};
 use burst::Burst;
 use hook::Hook;
 use present::Present;
@@ -24,7 +24,7 @@ use synod_client::blocking::{Client, Error, Watch};
 use synod_command::DataCommand;
 use synod_command::console::{is_output_closed, print_all, print_error};
 use synod_command::request::watched;
-use synod_proto::kv::{KeyChange, Range, RangeContent};
+use synod_proto::kv::{KeyChange, Range, RangeContent, WriteSpan};
 use synod_proto::units::parse_positive_duration;
 
 /// While nothing changes, the watch looks after this time whether it was interrupted, or its output was closed.
@@ -133,18 +133,21 @@ impl Sink<'_> {
         let backlog = Backlog::of(move |timeout| {
             let next = watch.next_within(timeout)?;
             report_outage(&watch, &mut is_waiting);
-            Ok(next)
+            Ok(next.map(|change| {
+                let write = watch.write_of(change.revision);
+                (change, write)
+            }))
         })?;
 
         while !client.is_interrupted()
             && let Some(change) = present.next()?
         {
-            let mut burst = Burst::of(change);
+            let mut burst = Burst::of(alone(change));
             // With `--debounce`, all current keys form one burst, so the command runs once for them.
             while self.quiet().is_some()
                 && let Some(change) = present.next()?
             {
-                burst.add(change);
+                burst.add(alone(change));
             }
             if let Some(code) = self.take(&burst)? {
                 // Do not suggest `--from`, because the nodes may have dropped the change that set this key.
@@ -179,7 +182,7 @@ impl Sink<'_> {
     /// Handles a change, with the rest of its burst. Returns an exit code if the watch ends.
     fn take_from(
         &self,
-        change: KeyChange,
+        change: Received,
         backlog: &Backlog,
         global: &Global,
         client: &Client,
@@ -229,10 +232,12 @@ impl Sink<'_> {
 
     /// Handles one change, or one burst. Returns an exit code if it was the last one.
     fn take(&self, burst: &Burst) -> io::Result<Option<Exit>> {
-        let decode = || Change::decode(&burst.last, self.has_previous);
+        let decode = || Change::decode(&burst.last, burst.write, self.has_previous);
         let line = match &self.action {
             Action::Run(hook, _) => return Ok(hook.run(&decode()?, burst.count)),
-            Action::Print(output) if self.is_keys_only => key_line(&burst.last, None, *output, self.is_long),
+            Action::Print(output) if self.is_keys_only => {
+                key_line(&burst.last, burst.write, None, *output, self.is_long)
+            }
             Action::Print(output) => decode()?.lines(*output, self.is_long),
         };
         match print_all(&line) {
@@ -241,6 +246,12 @@ impl Sink<'_> {
             Err(error) => Err(error),
         }
     }
+}
+
+/// A current key, of whose write nothing is known.
+fn alone(change: KeyChange) -> Received {
+    let write = WriteSpan::single(change.revision);
+    (change, write)
 }
 
 /// Says once that no node serves the watch, and once that one does again. `is_waiting`: the first was said.

@@ -21,6 +21,7 @@ use crate::memory_shares::Share;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
+use synod_proto::kv::Emptied;
 
 /// Limits how far one entry can raise the [`Headroom`]: values that it rebuilds count up to the entry's own size plus
 /// this multiple of the bound. Without a limit it could grow hugely, because each short append copies a whole value.
@@ -36,7 +37,6 @@ pub struct Recorded {
     collection: Option<u8>,
     is_removal: bool,
     has_expired: bool,
-    was_flushed: bool,
     is_by_program: bool,
     is_creation: bool,
 }
@@ -48,12 +48,16 @@ enum NewValue {
     Flat(Bytes),
     /// `charged_bytes` is 0 while the map has this version (`pages-are-charged`).
     Paged { string: PagedString, charged_bytes: usize },
+    /// The change has removed a key that was absent since a flush after this revision.
+    Flushed { after: u64 },
 }
 
 /// Recent changes in the order of their revisions.
 #[derive(Clone, Debug, Default)]
 pub(in crate::kv) struct Changes {
     recent: VecDeque<Recorded>,
+    /// The ranges that were emptied in these revisions.
+    emptied: VecDeque<Emptied>,
     /// Number of changes that were forgotten.
     forgotten: u64,
     /// The memory of the values, one block for each entry.
@@ -95,18 +99,20 @@ impl Recorded {
 
     /// The new string, which is empty for a collection; `None`: the key was removed.
     pub fn string(&self) -> Option<StringRef<'_>> {
-        (!self.is_removal).then(|| match &self.value {
-            NewValue::Flat(value) => StringRef::Flat(value),
-            NewValue::Paged { string, .. } => StringRef::Paged(string),
-        })
+        match &self.value {
+            NewValue::Flat(value) => (!self.is_removal).then_some(StringRef::Flat(value)),
+            NewValue::Paged { string, .. } => Some(StringRef::Paged(string)),
+            NewValue::Flushed { .. } => None,
+        }
     }
 
     /// [`Recorded::string`] for an answer.
     pub fn to_bytes(&self) -> Option<Bytes> {
-        (!self.is_removal).then(|| match &self.value {
-            NewValue::Flat(value) => value.clone(),
-            NewValue::Paged { string, .. } => string.to_bytes(),
-        })
+        match &self.value {
+            NewValue::Flat(value) => (!self.is_removal).then(|| value.clone()),
+            NewValue::Paged { string, .. } => Some(string.to_bytes()),
+            NewValue::Flushed { .. } => None,
+        }
     }
 
     /// The kind of the collection that the key holds after the change; `None`: it holds a string, or was removed.
@@ -121,7 +127,13 @@ impl Recorded {
 
     /// Whether it removed a key that a flush had already made absent.
     pub(in crate::kv) fn was_flushed(&self) -> bool {
-        self.was_flushed
+        self.flushed_after().is_some()
+    }
+
+    /// The revision before the flush that had made the removed key absent; `None`: no flush had.
+    pub(crate) fn flushed_after(&self) -> Option<u64> {
+        let NewValue::Flushed { after } = self.value else { return None };
+        Some(after)
     }
 
     /// Whether it is the effect of a program, which reports its own events.
@@ -210,7 +222,6 @@ impl Changes {
             collection: None,
             is_removal,
             has_expired: false,
-            was_flushed: false,
             is_by_program: false,
             is_creation: false,
         };
@@ -282,11 +293,23 @@ impl Changes {
         }
     }
 
-    /// The last change removed a flushed key.
-    pub(in crate::kv) fn note_flushed(&mut self) {
+    /// The last change removed a key that was flushed after this revision. [`Changes::note_emptied`] must have had its range.
+    pub(in crate::kv) fn note_flushed(&mut self, after: u64) {
         if let Some(last) = self.recent.back_mut() {
-            last.was_flushed = true;
+            last.value = NewValue::Flushed { after };
         }
+    }
+
+    /// All keys from `start` on and below `end` are absent from `revision` on, which is the next one. An empty `end` is no bound.
+    pub(in crate::kv) fn note_emptied(&mut self, revision: u64, start: Bytes, end: Bytes) {
+        let emptied = Emptied { revision, start, end };
+        self.bytes += emptied.memory_bytes();
+        push_tightly(&mut self.emptied, emptied);
+    }
+
+    /// The ranges that were emptied after `revision`, in order. They are complete if [`Changes::after`] is.
+    pub(in crate::kv) fn emptied_after(&self, revision: u64) -> impl Iterator<Item = &Emptied> {
+        self.emptied.range(self.emptied.partition_point(|emptied| emptied.revision <= revision)..)
     }
 
     /// After the last change, its key holds a collection of this kind, or a string.
@@ -361,12 +384,17 @@ impl Changes {
                 self.blocks.pop_front();
             }
             self.forgotten += 1;
+
+            while let Some(emptied) = self.emptied.pop_front_if(|first| first.revision <= self.complete_after) {
+                self.bytes -= emptied.memory_bytes();
+                free_empty_places(&mut self.emptied);
+            }
         }
 
         free_empty_places(&mut self.recent);
         free_empty_places(&mut self.blocks);
         assert!(
-            !self.recent.is_empty() || self.bytes == 0,
+            !self.recent.is_empty() || !self.emptied.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a change",
             self.bytes
         );
@@ -389,14 +417,14 @@ fn spare_places<T>(list: &VecDeque<T>) -> usize {
 }
 
 /// Pushes `item`. A full list grows by [`spare_places`], instead of doubling as it would by default.
-fn push_tightly<T>(list: &mut VecDeque<T>, item: T) {
+pub(super) fn push_tightly<T>(list: &mut VecDeque<T>, item: T) {
     if list.len() == list.capacity() {
         list.reserve_exact(spare_places(list));
     }
     list.push_back(item);
 }
 
-fn free_empty_places<T>(list: &mut VecDeque<T>) {
+pub(super) fn free_empty_places<T>(list: &mut VecDeque<T>) {
     if list.capacity() > list.len() + 2 * spare_places(list) {
         list.shrink_to(list.len() + spare_places(list));
     }

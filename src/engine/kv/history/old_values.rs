@@ -243,6 +243,10 @@ impl History {
         self.budget_bytes.saturating_sub(self.chunk_bytes() + chunks_max * size_of::<Chunk>())
     }
 
+    pub(in crate::kv) fn budget_bytes(&self) -> usize {
+        self.budget_bytes
+    }
+
     pub(in crate::kv) fn set_budget(&mut self, bytes: usize) {
         self.budget_bytes = bytes;
         self.trim();

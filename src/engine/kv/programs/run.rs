@@ -47,6 +47,9 @@ pub struct Run<'a> {
     /// Bytes of the effects before this unit.
     unit_start: usize,
     is_conditional: bool,
+    /// The number of keys that its finished units have changed: the sum, and the most in one unit.
+    changed_keys: usize,
+    unit_keys_max: usize,
     /// Whether a unit has emitted a flush. The overlay does not show one, so no further unit runs.
     has_flushed: bool,
     growth: u64,
@@ -88,6 +91,7 @@ pub struct Ran {
 pub(crate) struct Ended {
     pub(crate) encoded: Bytes,
     pub(crate) is_conditional: bool,
+    pub(crate) is_divisible: bool,
     pub(crate) may_touch_strings: bool,
     pub(crate) has_flushed: bool,
     pub(crate) steps: u64,
@@ -102,6 +106,7 @@ impl Ran {
         Effects {
             base,
             is_conditional: self.is_conditional,
+            is_divisible: false,
             may_touch_strings: self.may_touch_strings,
             encoded: self.encoded.clone(),
             reply,
@@ -146,6 +151,8 @@ impl<'a> Run<'a> {
             unit_us: None,
             unit_start: 0,
             is_conditional: false,
+            changed_keys: 0,
+            unit_keys_max: 0,
             has_flushed: false,
             growth: 0,
             memory_bytes: 0,
@@ -222,6 +229,7 @@ impl<'a> Run<'a> {
             may_touch_strings,
             encoded: self.keys.overlay.effects.take(),
             is_conditional: self.is_conditional,
+            is_divisible: self.changed_keys > 1 && self.unit_keys_max == 1,
             has_flushed: self.has_flushed,
             steps: self.meter.timer.map_or(0, |timer| steps_in(timer.elapsed())).max(self.meter.spent),
             memory_bytes: self.memory_bytes,

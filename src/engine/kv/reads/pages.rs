@@ -30,7 +30,7 @@ impl State {
             Query::Range(range) => self.query_range(range, now, &mut filling),
             Query::Changes { range, after } => self.query_changes(range, *after, now, &mut filling),
             Query::At { revision, query } => {
-                let mut read = OldRead::new(*revision, (**query).clone(), self.store().calendar.date_of(now));
+                let mut read = OldRead::new(*revision, (**query).clone(), self.store().calendar.date_of(now), self);
                 return read.advance(self, &mut { usize::MAX }, bytes_max).expect("there are fewer records");
             }
             Query::RevisionAt(_) => {} // only the revision of its answer counts

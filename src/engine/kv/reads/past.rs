@@ -11,7 +11,7 @@ use bytes::Bytes;
 use synod_proto::kv::command::ValueRef;
 use synod_proto::kv::history::{KeyState, TRANSITION_HEAD_BYTES, encode_transition};
 use synod_proto::kv::typed::push_tagged;
-use synod_proto::kv::{Details, Expires, KeyChange};
+use synod_proto::kv::{Details, Emptied, Expires, KeyChange, WriteSpan};
 
 /// A change in the history. [`State::step`] looks up its new value.
 #[derive(Clone, Copy, Debug)]
@@ -67,9 +67,24 @@ impl Step<'_> {
 }
 
 impl State {
-    /// The lowest revision that this node can show.
+    /// The revision after which the history has all changes. It may lie in the middle of a write.
     pub fn oldest_revision(&self) -> u64 {
         self.store().history.oldest(self.revision())
+    }
+
+    /// The write that has `revision`, as far as this node remembers it. A replay knows the writes of its last entry.
+    pub fn write_of(&self, revision: u64) -> WriteSpan {
+        self.store().writes.of(revision)
+    }
+
+    /// The remembered writes that end after `revision` and are not [`WriteSpan::single`], in order.
+    pub(crate) fn writes_after(&self, revision: u64) -> impl Iterator<Item = WriteSpan> {
+        self.store().writes.after(revision)
+    }
+
+    /// The ranges that were emptied after `revision`, in order, as far as [`State::changes_after`] reaches.
+    pub(crate) fn emptied_after(&self, revision: u64) -> impl Iterator<Item = &Emptied> {
+        self.store().recent.emptied_after(revision)
     }
 
     /// The memory that old values take.

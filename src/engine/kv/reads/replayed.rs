@@ -8,7 +8,7 @@ use crate::kv::collection::Collection;
 use crate::kv::history::old_values::EventKind;
 use crate::kv::state::State;
 use synod_paxos::LogTime;
-use synod_proto::kv::KeyChange;
+use synod_proto::kv::{KeyChange, WriteSpan};
 
 /// One change of the last entry. Its values are not copied yet.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +17,8 @@ pub struct ReplayedChange<'a> {
     change: PastChange<'a>,
     /// Whether it has removed its key.
     pub is_removal: bool,
+    /// The write that has made it.
+    pub write: WriteSpan,
 }
 
 /// A version of a collection that outlives its state.
@@ -66,6 +68,7 @@ impl State {
             state: self,
             change,
             is_removal: record.event().kind == EventKind::Removal,
+            write: self.write_of(record.event().revision),
         })
     }
 

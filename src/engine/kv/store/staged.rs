@@ -3,8 +3,8 @@
 //! The effects first change drafts. Only the final value of each key gets a version, so a watch sees no intermediate one.
 //!
 //! `effects-split-revisions`: A program takes a new revision after every 1,024 keys, and before their values exceed what
-//! a watch can report at once. [`Expiry`] has only eleven bits to order the keys of one revision. Reads still see all of
-//! a program or none of it.
+//! a watch can report at once. [`Expiry`] has only eleven bits to order the keys of one revision. The revisions remain one
+//! write (`writes-show-whole`).
 
 use super::Store;
 use super::draft::{self, Content, Draft, Drafts, Located, Staging};
@@ -18,10 +18,10 @@ use crate::kv::data::stored::{self, Stored};
 use smallvec::SmallVec;
 use std::ops::Range;
 use synod_paxos::LogTime;
-use synod_proto::kv::ChangeCause;
 use synod_proto::kv::command::{Command, Op, SMALL_VALUE_BYTES_MAX};
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::ACTIONS_MAX;
+use synod_proto::kv::{ChangeCause, WriteSpan};
 
 /// Maximum bytes of keys and strings in one revision, unless it has one key.
 const REVISION_BYTES_MAX: usize = 2 * SMALL_VALUE_BYTES_MAX;
@@ -42,12 +42,13 @@ struct Staged<'s> {
 
 impl Store {
     /// Applies `effects` at log time `now`. Returns the latest own deadline of the keys that they changed, and
-    /// with `counts_fields` also of their fields.
+    /// with `counts_fields` also of their fields. `is_divisible`: see [`WriteSpan::is_divisible`].
     pub(in crate::kv) fn apply_effects<'e>(
         &mut self,
         effects: impl Iterator<Item = Effect<'e>>,
         now: LogTime,
         counts_fields: bool,
+        is_divisible: bool,
     ) -> Option<LogTime> {
         let mut staged = Staged { store: self, now };
 
@@ -73,6 +74,7 @@ impl Store {
         draft::insert_all(run_key, &run, &mut staged);
 
         // Commit the final value of each key. A revision has a bounded size, so a program may take several.
+        let first_revision = self.revision + 1;
         let mut index = 0;
         let mut bytes = 0;
         let mut latest = None;
@@ -109,7 +111,18 @@ impl Store {
 
         keys.shrink(KEPT_KEYS);
         self.staging = keys;
+        self.end_write(first_revision, is_divisible);
         latest
+    }
+
+    /// Notes that the revisions from `first` on, if there are any, are one write.
+    #[inline]
+    pub(super) fn end_write(&mut self, first: u64, is_divisible: bool) {
+        let last = self.revision;
+        if first < last || (is_divisible && first == last) {
+            let forgotten = self.recent.complete_after().min(self.history.oldest(last));
+            self.writes.push(WriteSpan { first, last, is_divisible }, forgotten);
+        }
     }
 
     /// A draft of `key`, which must be followed by [`Store::commit_draft`]. A collection is moved out of the map, so that

@@ -61,24 +61,27 @@ impl Model {
 
     /// Reads all pages, a few records at a time, while writes go on. `None`: compacted.
     fn read(&mut self, revision: u64, query: Query, rng: &mut Rng) -> Option<Vec<(Bytes, Versioned)>> {
-        let mut read = OldRead::new(revision, query, 0);
+        let mut searches = Searches::default();
+        let mut read = OldRead::new(revision, query, 0, &self.log.state);
         let mut entries = Vec::new();
         loop {
-            let Some(Filled { page, .. }) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200))
-            else {
+            let Some(filled) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200)) else {
                 // With a write after every few records, the search would barely gain on the changes that it must scan.
                 if rng.u8(..3) == 0 {
                     self.step(rng);
                 }
                 continue;
             };
+            searches.keep(&mut read, &filled, &self.log.state);
+            let Filled { page, .. } = filled;
             assert_eq!(page.is_compacted, revision < self.log.state.oldest_revision());
             assert!(page.entries.iter().all(|entry| entry.ttl_ms.is_none()));
             entries.extend(page.entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
             match read.query().after(&page) {
-                Some(next) => read = OldRead::new(revision, next, 0),
+                Some(next) => read = OldRead::new(revision, next, 0, &self.log.state),
                 None => return (!page.is_compacted).then_some(entries),
             }
+            searches.resume(&mut read, &self.log.state);
         }
     }
 
@@ -96,7 +99,14 @@ impl Model {
         let mut bound = || if rng.bool() { key(rng) } else { Bytes::new() };
         let start = bound();
         let end = bound();
-        let range = Range { start, end, limit: rng.u32(..4), reverse: rng.bool(), content: RangeContent::Tagged };
+        let range = Range {
+            start,
+            end,
+            limit: rng.u32(..4),
+            reverse: rng.bool(),
+            content: RangeContent::Tagged,
+            ..Range::default()
+        };
         entries.retain(|(key, _)| range.contains(key));
         if range.reverse {
             entries.reverse();

@@ -88,8 +88,14 @@ fn estimates_skip_only_effects_that_add_nothing() {
             writer.push(random_effect(rng, log.now)).unwrap();
         }
         let may_touch_strings = writer.may_touch_strings();
-        let effects =
-            Effects { base: Slot(1), is_conditional: false, may_touch_strings, encoded: writer.take(), reply: None };
+        let effects = Effects {
+            base: Slot(1),
+            is_conditional: false,
+            is_divisible: false,
+            may_touch_strings,
+            encoded: writer.take(),
+            reply: None,
+        };
         let unskipped = Op::Effects(Effects { may_touch_strings: true, ..effects.clone() });
         let command = command(1, Op::Effects(effects));
         assert_eq!(estimates(&command.op), estimates(&unskipped));
@@ -144,6 +150,7 @@ fn effects(base: u64, value: &str) -> Op {
     Op::Effects(Effects {
         base: Slot(base),
         is_conditional: false,
+        is_divisible: false,
         may_touch_strings: true,
         encoded: writer.finish(),
         reply: Some(Bytes::copy_from_slice(value)),
@@ -177,6 +184,7 @@ fn the_digest_of_each_version_is_fixed_and_covers_values_and_messages() {
         let effects = Effects {
             base: Slot(2),
             is_conditional: false,
+            is_divisible: false,
             may_touch_strings: true,
             encoded: writer.finish(),
             reply: Some(":1".into()),
@@ -369,6 +377,7 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
         Programs::new().write(Op::Effects(Effects {
             base,
             is_conditional: true,
+            is_divisible: false,
             may_touch_strings: true,
             encoded,
             reply,

@@ -5,7 +5,7 @@
 use super::attempt::Connection;
 use super::reply::{Requester, wrong_type};
 use crate::kv::query::PAGE_BYTES;
-use crate::kv::{Done, Filled, Moment, NoRevision, OldRead, Point, Query, State};
+use crate::kv::{Done, Filled, Moment, NoRevision, OldRead, Point, Query, Searches, State};
 use crate::machine::admission::places::check_old_read;
 use crate::machine::refusals::refuse;
 use std::collections::VecDeque;
@@ -23,6 +23,7 @@ const SKEW_MS_MAX: u64 = 1_000;
 #[derive(Debug)]
 pub(super) struct OldReads {
     waiting: VecDeque<Waiting>,
+    searches: Searches,
     records_left: usize,
     page_bytes: usize,
     /// The date by a majority of the wall clocks at a leader, and otherwise by this node's.
@@ -40,7 +41,7 @@ pub(super) struct Waiting {
 
 impl OldReads {
     pub(super) fn new(page_bytes: usize) -> OldReads {
-        OldReads { waiting: VecDeque::new(), records_left: 1, page_bytes, unix_ms: 0 }
+        OldReads { waiting: VecDeque::new(), searches: Searches::default(), records_left: 1, page_bytes, unix_ms: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -49,6 +50,7 @@ impl OldReads {
 
     pub(super) fn on_turn(&mut self, unix_ms: u64) {
         self.unix_ms = unix_ms;
+        self.searches.expire(unix_ms);
         self.records_left = (TURN_RECORDS_MAX * self.page_bytes).div_ceil(PAGE_BYTES);
     }
 
@@ -79,7 +81,7 @@ impl OldReads {
         }
         check_old_read(self.len_of(requester), self.len())?;
 
-        let read = OldRead::new(revision, query, self.unix_ms);
+        let read = OldRead::new(revision, query, self.unix_ms, state);
         self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
         Ok(())
     }
@@ -108,7 +110,7 @@ impl OldReads {
 
         match state.revision_at(unix_ms) {
             Ok(revision) => Ok(revision),
-            Err(NoRevision::Compacted) => Err(Outcome::Done(Served::Compacted { after: state.oldest_revision() })),
+            Err(NoRevision::Compacted) => Err(compacted(state)),
             Err(NoRevision::Untimed) => {
                 let words = format!(
                     "the changes up to {} are from an earlier release and have no times, so name a revision",
@@ -130,7 +132,13 @@ impl OldReads {
         if self.records_left == 0 {
             return None;
         }
-        let filled = self.waiting.front_mut()?.read.advance(state, &mut self.records_left, self.page_bytes)?;
+        let read = &mut self.waiting.front_mut()?.read;
+        if read.is_new() {
+            self.searches.resume(read, state);
+        }
+
+        let filled = read.advance(state, &mut self.records_left, self.page_bytes)?;
+        self.searches.keep(read, &filled, state);
         Some((self.waiting.pop_front()?, filled))
     }
 
@@ -142,10 +150,15 @@ impl OldReads {
     }
 }
 
+/// The answer that names the oldest revision that a read can show.
+fn compacted(state: &State) -> Outcome {
+    Outcome::Done(Served::Compacted { after: state.write_of(state.oldest_revision()).last })
+}
+
 impl Waiting {
     pub(super) fn outcome(&self, filled: Filled, state: &State) -> Outcome {
         if filled.page.is_compacted {
-            return Outcome::Done(Served::Compacted { after: state.oldest_revision() });
+            return compacted(state);
         }
         let done = filled.into_answer().map(|answer| Done { revision: self.read.revision(), ..state.done(answer) });
         match (done, self.age_ms) {

@@ -45,6 +45,7 @@ use hashbrown::HashMap;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use synod_paxos::{Ballot, Entry, Slot};
+use synod_proto::versions::Capability;
 use synod_proto::wire::body::{self, BODY_BYTES_MAX, Batch};
 use synod_proto::wire::{Code, Outcome};
 
@@ -268,6 +269,7 @@ impl Programs {
         let mut effects = Effects {
             base: state.applied(),
             is_conditional: ran.is_conditional,
+            is_divisible: ran.is_divisible && state.has(Capability::ContinuedRevisions),
             may_touch_strings: ran.may_touch_strings,
             encoded: ran.encoded,
             reply: None,

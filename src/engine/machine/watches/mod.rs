@@ -9,6 +9,10 @@
 //! * `watch-without-gaps`: A watch reports each change of its range after its first revision once, in the order of the
 //!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
 //!   It also ends if it is ahead of the whole cluster, as after a restart of all nodes from old copies.
+//! * `writes-show-whole`: A write may take several lists, and each of them names its last revision. The list that reaches
+//!   that revision is sent even if it is empty.
+//! * `emptied-once`: A watch that asks for emptied ranges gets no deletes for the keys of a range that it was told of. One
+//!   that begins later gets the remaining deletes, because its client may come from a node that has not told it.
 //! * `watches-are-bounded`: Watches take at most their [`Share`]. A turn reports at most about [`TURN_BYTES_MAX`]
 //!   to all of them, and the next turn begins with the watches that had to wait.
 //! * `watch-leaves-lost-node`: A node that is cut off ([`contact`]) or shuts down tells each watch its position and ends
@@ -27,7 +31,7 @@ mod window;
 use super::admission::places::check_watches;
 use super::io::{Directive, RequestId};
 use super::refusals::not_done;
-use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
+use crate::kv::{Emptied, KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
 use crate::memory_shares::Share;
 use contact::Contact;
 use listing::{Listed, Source, known_after};
@@ -46,6 +50,8 @@ pub use progress::PROGRESS_EVERY;
 const WATCH_BYTES: usize = 512;
 /// Maximum size in bytes of the changes of one revision. A watch cannot report more at once.
 const REVISION_BYTES_MAX: usize = crate::kv::txn::TXN_BYTES_MAX + (1 << 19);
+/// A list ends with the revision that brings it to this many emptied ranges.
+const LIST_EMPTIED_MAX: usize = 256;
 /// A turn reports no further changes after this many bytes.
 const TURN_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of changes that one turn examines for watches that are behind, and the same again in their shared
@@ -264,8 +270,8 @@ impl Watches {
             let watch = &self.watches[&id];
             let revision = watch.position.unwrap_or(self.reported);
             if revision > watch.begun_after {
-                let progress = KeyChanges { revision, age_ms: AGE_UNKNOWN, changes: Vec::new() };
-                directives.push(answer(id, Outcome::Done(Served::Changes(progress))));
+                let last = KeyChanges { age_ms: AGE_UNKNOWN, ..progress(revision) };
+                directives.push(answer(id, Outcome::Done(Served::Changes(last))));
             }
             self.end(id);
             directives.push(answer(id, refusal.clone()));
@@ -308,7 +314,7 @@ impl Watches {
         for id in lost {
             let after = known_after(&self.watches[&id].range, state);
             self.end(id);
-            directives.push(answer(id, Outcome::Done(Served::Compacted { after })));
+            directives.push(answer(id, compacted(after, state)));
         }
     }
 
@@ -391,11 +397,19 @@ impl Watches {
             return;
         };
 
+        // Emptied ranges are rare, so only watches that are behind look for them.
+        if reports.state.emptied_after(before).next().is_some() {
+            let asking = self.watches.iter().filter(|(_, watch)| watch.range.reports_emptied);
+            for id in Vec::from_iter(asking.map(|(id, _)| *id)) {
+                self.fall_behind(id, before);
+            }
+        }
+
         let mut news = BTreeMap::<RequestId, Vec<&Recorded>>::new();
         let mut count = 0;
         for change in changes {
             for id in self.ranges.candidates(change.key()) {
-                if self.watches[&id].range.contains(change.key()) {
+                if self.watches[&id].reports(Source::Recent(change)) {
                     news.entry(id).or_default().push(change);
                     count += 1;
                 }
@@ -424,7 +438,7 @@ impl Watches {
                 && reports.has_room(id.connection)
             {
                 let news = listed.into_iter().map(|change| change.into_change(state)).collect();
-                reports.send(id, self.reported, news);
+                reports.send(id, list_of(before..=self.reported, news, Vec::new(), state));
             } else {
                 self.fall_behind(id, before);
             }
@@ -532,7 +546,7 @@ impl Watches {
             self.behind.remove(&id);
             self.ahead.insert((position, id));
             if is_new {
-                reports.send(id, now_at, Vec::new()); // the client learns that the watch is set
+                reports.send(id, progress(now_at)); // the client learns that the watch is set
             }
             return;
         }
@@ -548,9 +562,11 @@ impl Watches {
         match next {
             Next::Compacted { after } => {
                 self.end(id);
-                reports.directives.push(answer(id, Outcome::Done(Served::Compacted { after })));
+                reports.directives.push(answer(id, compacted(after, reports.state)));
             }
             Next::Report(news, revision) => {
+                let list = watch.list(position..=revision, news, reports.state);
+                let revision = list.revision;
                 assert!(
                     (position..=now_at).contains(&revision),
                     "watch-without-gaps: a watch moves from revision {position} to {revision} of {now_at}"
@@ -568,8 +584,9 @@ impl Watches {
                 // A reader of the history, or of its keys, must learn that it has all of it.
                 let content = watch.range.content;
                 let ends_history = revision == now_at && (content.has_previous() || content == RangeContent::Keys);
-                if is_new || ends_history || !news.is_empty() {
-                    reports.send(id, revision, news);
+                let has_news = !list.changes.is_empty() || !list.writes.is_empty() || !list.emptied.is_empty();
+                if is_new || ends_history || has_news {
+                    reports.send(id, list);
                 }
             }
         }
@@ -583,7 +600,7 @@ impl Watches {
             let Some(id) = self.progress.take_due(now) else { return };
             let watch = self.watches.get_mut(&id).expect("its progress is due");
             watch.progress_at = if !self.behind.contains(&id) && reports.has_room(id.connection) {
-                reports.send(id, self.reported, Vec::new());
+                reports.send(id, progress(self.reported));
                 self.progress.schedule(now, id)
             } else {
                 self.progress.postpone(now, id)
@@ -593,6 +610,33 @@ impl Watches {
 }
 
 impl Watch {
+    /// Whether the change is in its range, and is not implied by an emptied range that it reports (`emptied-once`).
+    fn reports(&self, change: Source<'_>) -> bool {
+        let is_implied = self.range.reports_emptied
+            && matches!(change, Source::Recent(change) if change.flushed_after() >= Some(self.begun_after));
+        !is_implied && self.range.contains(change.position().1)
+    }
+
+    /// The list with `changes`, and the ranges that were emptied meanwhile. It ends earlier if those are too many.
+    /// `revisions` begins at the watch's position.
+    fn list(&self, revisions: RangeInclusive<u64>, mut changes: Vec<KeyChange>, state: &State) -> KeyChanges {
+        let (position, mut until) = revisions.into_inner();
+        let mut parts = Vec::new();
+        if self.range.reports_emptied {
+            for emptied in state.emptied_after(position) {
+                if emptied.revision > until {
+                    break;
+                }
+                parts.extend(emptied.within(&self.range));
+                if parts.len() >= LIST_EMPTIED_MAX {
+                    until = emptied.revision;
+                }
+            }
+            changes.retain(|change| change.revision <= until);
+        }
+        list_of(position..=until, changes, parts, state)
+    }
+
     /// Whether it is behind, and the node still has the changes after its position.
     fn lacks_changes(&self, state: &State) -> bool {
         self.position.is_some_and(|position| (known_after(&self.range, state)..state.revision()).contains(&position))
@@ -618,7 +662,7 @@ impl Watch {
         let mut earlier_changes = 0;
         let mut revision_bytes = 0;
         for change in changes {
-            let (changed_at, key) = change.position();
+            let (changed_at, _) = change.position();
             if changed_at != revision {
                 if bytes >= reports.page_bytes || reports.changes_left == 0 {
                     return Next::Report(found, revision);
@@ -629,7 +673,7 @@ impl Watch {
             }
 
             reports.changes_left = reports.changes_left.saturating_sub(1);
-            if !self.range.contains(key) {
+            if !self.reports(change) {
                 continue;
             }
             // The history cannot show this change yet. The report ends before its revision, because all changes of one
@@ -675,13 +719,11 @@ impl Reports<'_> {
     }
 
     /// Sends a list to a watch of the last connection that was asked for space.
-    fn send(&mut self, id: RequestId, revision: u64, changes: Vec<KeyChange>) {
-        let bytes: usize = changes.iter().map(KeyChange::memory_bytes).sum();
+    fn send(&mut self, id: RequestId, list: KeyChanges) {
+        let bytes = list.memory_bytes();
         self.connection_bytes += bytes;
         self.bytes += bytes;
-        let age_ms = self.age_ms;
-        let changes = KeyChanges { revision, age_ms, changes };
-        let outcome = Outcome::Done(Served::Changes(changes));
+        let outcome = Outcome::Done(Served::Changes(KeyChanges { age_ms: self.age_ms, ..list }));
         let leader = None;
         let reply = Reply { outcome, leader };
         self.directives.push(Directive::WatchReply { id, reply });
@@ -698,6 +740,30 @@ const FIRST: RequestId = RequestId { connection: 0, request: 0 };
 fn last_of(connection: u64) -> RequestId {
     let request = u64::MAX;
     RequestId { connection, request }
+}
+
+/// A list without changes.
+fn progress(revision: u64) -> KeyChanges {
+    KeyChanges { revision, ..KeyChanges::default() }
+}
+
+/// A list with the writes that its receiver must know (`writes-show-whole`). `revisions` begins at the watch's position.
+fn list_of(
+    revisions: RangeInclusive<u64>,
+    changes: Vec<KeyChange>,
+    emptied: Vec<Emptied>,
+    state: &State,
+) -> KeyChanges {
+    let (position, revision) = revisions.into_inner();
+    let mut list = KeyChanges { changes, emptied: emptied.into(), ..progress(revision) };
+    let writes = state.writes_after(position).take_while(|write| write.first <= revision);
+    list.writes = writes.filter(|write| write.is_cut_by(position) || list.has_news_of(*write)).collect();
+    list
+}
+
+/// The end of a watch that can begin again after this revision, or after the rest of its write.
+fn compacted(after: u64, state: &State) -> Outcome {
+    Outcome::Done(Served::Compacted { after: state.write_of(after).last })
 }
 
 fn watch_bytes(range: &Range) -> usize {

@@ -136,7 +136,7 @@ fn report(watches: &mut Watches, at: Time, state: &State, age: Option<Duration>)
 
 fn progress(revision: u64, age_ms: u32) -> Served {
     let changes = Vec::new();
-    Served::Changes(KeyChanges { revision, age_ms, changes })
+    Served::Changes(KeyChanges { revision, age_ms, changes, ..KeyChanges::default() })
 }
 
 /// Watch 7 of a key that never changes, at revision 10.

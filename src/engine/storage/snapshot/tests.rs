@@ -117,6 +117,7 @@ pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> S
     let effects = Effects {
         base: state.applied(),
         is_conditional: true,
+        is_divisible: false,
         may_touch_strings: true,
         encoded: encoded.finish(),
         reply: None,
@@ -154,6 +155,7 @@ pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> S
         let effects = Effects {
             base: state.applied(),
             is_conditional: false,
+            is_divisible: false,
             may_touch_strings: true,
             encoded: encoded.finish(),
             reply: None,

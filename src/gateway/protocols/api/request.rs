@@ -48,6 +48,7 @@ pub(super) struct Headers<'a> {
     pub(super) idempotency_key: Option<&'a str>,
     pub(super) ticket: Option<&'a str>,
     pub(super) last_event_id: Option<&'a str>,
+    pub(super) emptied: Option<&'a str>,
 }
 
 /// Whether `input` begins with the request line for a path of the API.
@@ -133,6 +134,7 @@ impl<'a> Headers<'a> {
                 () if is("synod-ticket") => &mut headers.ticket,
                 () if is("synod-cluster") => &mut headers.cluster,
                 () if is("last-event-id") => &mut headers.last_event_id,
+                () if is("synod-emptied") => &mut headers.emptied,
                 () if is("connection") => {
                     let mut options = value.split(|byte| *byte == b',');
                     headers.wants_close |= options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));

@@ -3,6 +3,8 @@
 //! An event holds all changes of one revision, and its id is that revision. So a client that resumes after the last id
 //! that it has seen, at any node, neither misses nor repeats a change (`watch-without-gaps`).
 //!
+//! The events of a write with several revisions name the last one, and an event follows as soon as the watch has reached it.
+//!
 //! The current values are read page by page with a [`Scan`], which also sends corrections for keys that change
 //! meanwhile. Their events have no id, because a client cannot resume until it has all of them.
 
@@ -18,7 +20,8 @@ use crate::protocols::http::head::{NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
 use synod_client::tasks::scan::{Scan, Update};
 use synod_proto::kv::{
-    DetailedTransition, Details, Done, KeyChange, KeyChanges, Page, Query, Range, RangeContent, TypedValue,
+    DetailedTransition, Details, Done, Emptied, KeyChange, KeyChanges, Page, Query, Range, RangeContent, TypedValue,
+    WriteSpan,
 };
 use synod_proto::wire::{Outcome, RequestOp, Served};
 
@@ -64,6 +67,14 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
         }
         range = range.with_previous();
     }
+
+    // This is a header, because a node of the last release would refuse an unknown parameter.
+    range.reports_emptied = match arguments.headers.emptied {
+        None | Some("false") => false,
+        Some("true") if !range.content.has_previous() => true,
+        Some("true") => return Err(ApiError::bad_request("prev cannot be combined with Synod-Emptied")),
+        Some(_) => return Err(ApiError::bad_request("Synod-Emptied must be true or false")),
+    };
 
     Ok(Box::new(Start { range, after, last_id, is_initial: is_initial && last_id.is_none() }))
 }
@@ -221,20 +232,35 @@ impl Stream {
             push_progress(&mut events, self.position);
         }
 
-        for changes in report.changes.chunk_by(|a, b| a.revision == b.revision) {
-            self.position = changes[0].revision;
-            push_event(&mut events, "change", Some(self.position), |object| {
-                object.value("revision", &self.position);
-                object.array("changes", changes, |object, change| self.write_change(object, change));
+        let mut changes = &report.changes[..];
+        let mut emptied = &report.emptied[..];
+        while let Some(revision) = next_revision(changes, emptied) {
+            let (own_changes, later_changes) = changes.split_at(changes.partition_point(|it| it.revision == revision));
+            let (own_emptied, later_emptied) = emptied.split_at(emptied.partition_point(|it| it.revision == revision));
+            changes = later_changes;
+            emptied = later_emptied;
+
+            self.position = revision;
+            let write = WriteSpan::among(&report.writes, revision);
+            push_event(&mut events, "change", Some(revision), |object| {
+                object.value("revision", &revision);
+                object.optional("last_revision", (write.first < write.last).then_some(write.last));
+                if !own_emptied.is_empty() {
+                    object.array("emptied", own_emptied, write_emptied);
+                }
+                object.array("changes", own_changes, |object, change| self.write_change(object, change));
             });
         }
 
         // A quiet watch repeats its position, which also keeps proxies from closing it.
-        let is_quiet = report.changes.is_empty() && (!is_first || report.revision > self.position);
+        let has_events = !report.changes.is_empty() || !report.emptied.is_empty();
+        let is_quiet = !has_events && (!is_first || report.revision > self.position);
         // A watch with `prev` or `keys_only` also gets its position after changes, so that a client that reads the
         // history knows when it has all of it.
         let reads_history = self.has_previous() || self.range.content == RangeContent::Keys;
-        if is_quiet || (reads_history && report.revision > self.position) {
+        // The rest of a write may have no key in the range.
+        let awaits_end = WriteSpan::among(&report.writes, self.position).is_cut_by(self.position);
+        if is_quiet || ((reads_history || awaits_end) && report.revision > self.position) {
             self.position = self.position.max(report.revision);
             push_progress(&mut events, self.position);
         }
@@ -312,6 +338,19 @@ impl Stream {
             events.extend_from_slice(b"\r\n");
         }
         context.write(&mut events);
+    }
+}
+
+/// The first revision that has a change or an emptied range.
+fn next_revision(changes: &[KeyChange], emptied: &[Emptied]) -> Option<u64> {
+    let changed_at = changes.first().map(|change| change.revision);
+    changed_at.into_iter().chain(emptied.first().map(|emptied| emptied.revision)).min()
+}
+
+fn write_emptied(object: &mut Object<'_>, emptied: &Emptied) {
+    object.bytes("start", &emptied.start);
+    if !emptied.end.is_empty() {
+        object.bytes("end", &emptied.end);
     }
 }
 

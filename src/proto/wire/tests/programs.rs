@@ -19,6 +19,7 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
     let effects = Op::Effects(Effects {
         base: Slot(1),
         is_conditional: true,
+        is_divisible: true,
         may_touch_strings: false,
         encoded: Bytes::new(),
         reply: Some("reply".into()),

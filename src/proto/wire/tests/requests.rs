@@ -128,7 +128,14 @@ fn range() -> BoxedStrategy<Range> {
         RangeContent::DetailedTransitions,
     ]);
     let range = (bytes(20), bytes(20), any::<u32>(), content, any::<bool>());
-    let range = range.prop_map(|(start, end, limit, content, reverse)| Range { start, end, limit, content, reverse });
+    let range = range.prop_map(|(start, end, limit, content, reverse)| Range {
+        start,
+        end,
+        limit,
+        content,
+        reverse,
+        ..Range::default()
+    });
     range.boxed()
 }
 
@@ -161,7 +168,10 @@ pub(super) fn request() -> BoxedStrategy<Request> {
         1 => select(vec![RequestOp::Status, RequestOp::FinishUpgrade, RequestOp::Nodes]),
         1 => members::request().prop_map(|request| RequestOp::Members(Box::new(request))),
         1 => members::init().prop_map(|request| RequestOp::Init(Box::new(request))),
-        1 => (range(), count()).prop_map(|(range, after)| RequestOp::Watch { range, after }),
+        1 => (range(), any::<bool>(), count()).prop_map(|(range, reports_emptied, after)| RequestOp::Watch {
+            range: Range { reports_emptied, ..range },
+            after,
+        }),
         1 => any::<u64>().prop_map(|request_id| RequestOp::Unwatch { request_id }),
     ];
     let in_session =
@@ -247,11 +257,22 @@ fn key_changes() -> impl Strategy<Value = KeyChanges> {
         key,
         value,
     });
-    (count(), any::<u32>(), vec(change, 0..4)).prop_map(|(revision, age_ms, changes)| KeyChanges {
-        revision,
-        age_ms,
-        changes,
-    })
+    let write = (1..9u64, 0..9u64, any::<bool>()).prop_map(|(first, more, is_divisible)| crate::kv::WriteSpan {
+        first,
+        last: first + more,
+        is_divisible,
+    });
+    let emptied =
+        (count(), bytes(20), bytes(20)).prop_map(|(revision, start, end)| crate::kv::Emptied { revision, start, end });
+    (count(), any::<u32>(), vec(change, 0..4), vec(write, 0..2), vec(emptied, 0..2)).prop_map(
+        |(revision, age_ms, changes, writes, emptied)| KeyChanges {
+            revision,
+            age_ms,
+            changes,
+            writes: writes.into(),
+            emptied: emptied.into(),
+        },
+    )
 }
 
 fn served() -> BoxedStrategy<Served> {

@@ -126,7 +126,12 @@ impl Clients {
             key: Bytes::copy_from_slice(change.key()),
             value: change.to_bytes(),
         });
-        let list = KeyChanges { revision: self.state.revision(), age_ms: 0, changes: changes.collect() };
+        let list = KeyChanges {
+            revision: self.state.revision(),
+            age_ms: 0,
+            changes: changes.collect(),
+            ..KeyChanges::default()
+        };
         let process = self.shape.processes;
         self.watched = list.revision;
         self.recorder.invoke(process, &RequestOp::Watch { range, after }, now).unwrap();
@@ -172,6 +177,7 @@ impl Clients {
             limit: self.random.u32(0..4),
             content: [RangeContent::Values, RangeContent::Keys, RangeContent::Count][self.random.usize(0..3)],
             reverse: self.random.bool(),
+            reports_emptied: false,
         };
         match self.random.u8(0..4) {
             0 => Query::Keys(vec![self.key(), self.key()]),

@@ -82,14 +82,26 @@ fn answers_read_back() {
 #[test]
 fn changes_read_back() {
     let change = |revision, value| KeyChange { revision, key: bytes("k"), value };
-    let expected = KeyChanges { revision: 9, age_ms: 0, changes: vec![change(7, Some(bytes(""))), change(8, None)] };
+    let expected = KeyChanges {
+        revision: 9,
+        age_ms: 0,
+        changes: vec![change(7, Some(bytes(""))), change(8, None)],
+        ..KeyChanges::default()
+    };
     assert_eq!(changes(&of_changes(&expected)), Some(expected));
     assert_eq!(changes(&json!({ "revision": 9, "changes": [{ "revision": 9 }] })), None);
 }
 
 #[test]
 fn queries_read_back() {
-    let range = Range { start: bytes("a"), end: bytes("b"), limit: 3, content: RangeContent::Count, reverse: true };
+    let range = Range {
+        start: bytes("a"),
+        end: bytes("b"),
+        limit: 3,
+        content: RangeContent::Count,
+        reverse: true,
+        ..Range::default()
+    };
     for expected in [
         Query::Keys(vec![bytes("a")]),
         Query::Range(Range::default()),

@@ -653,6 +653,10 @@ impl View for Run<'_> {
             self.growth += growth;
             self.memory_bytes += self.footprint_bytes(0);
             self.unit_start = self.effect_bytes();
+
+            let keys = self.keys.overlay.journal.keys.len();
+            self.changed_keys += keys;
+            self.unit_keys_max = self.unit_keys_max.max(keys);
             self.keys.commit();
         }
         self.undo_unit();

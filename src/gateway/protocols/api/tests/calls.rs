@@ -88,7 +88,12 @@ fn a_waiter_wakes_only_for_a_removal_and_its_next_request_waits_behind_it() {
         assert!(node.step() == 0 && node.serve(id).is_empty());
         let revision = node.log.write(op).revision;
         let changes = vec![KeyChange { revision, key: "lock/a".into(), value }];
-        node.tell_watch(Outcome::Done(Served::Changes(KeyChanges { revision, age_ms: 0, changes })));
+        node.tell_watch(Outcome::Done(Served::Changes(KeyChanges {
+            revision,
+            age_ms: 0,
+            changes,
+            ..KeyChanges::default()
+        })));
     }
     let text = node.serve(id);
     assert!(text.contains(HELD) && text.contains("\"readable\"") && node.watch.is_none(), "{text}");
