@@ -93,17 +93,24 @@ fn watch(client: &mut Client) -> Result<(), Box<dyn Error>> {
     let present = client.scan(config.clone())?;
     let entries = present.entries.into_iter();
     let mut table: BTreeMap<_, _> = entries.map(|entry| (entry.key, entry.value.value)).collect();
-    let watch = client.watch(config, Some(present.revision))?;
+    let writes = client.watch_writes(config, Some(present.revision))?;
 
     client.put("config/color", "red")?; // by any client, through any node
     client.del("config/color")?;
-    for change in watch {
-        let change = change?;
-        match change.value {
-            Some(value) => table.insert(change.key, value),
-            None => table.remove(&change.key),
-        };
-        println!("{table:?} at revision {}", change.revision);
+    for write in writes {
+        let write = write?;
+        for emptied in &write.emptied {
+            table.retain(|key, _| !emptied.contains(key));
+        }
+        for change in write.changes {
+            match change.value {
+                Some(value) => table.insert(change.key, value),
+                None => table.remove(&change.key),
+            };
+        }
+
+        // The table never holds half of a write here.
+        println!("{table:?} at revision {}", write.revision);
         if table.is_empty() {
             break;
         }

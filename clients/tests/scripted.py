@@ -8,7 +8,7 @@ from collections import namedtuple
 
 from harness import in_background, own_host
 
-Seen = namedtuple("Seen", "path key ticket body")
+Seen = namedtuple("Seen", "path key ticket body emptied")
 # The connection closes without a response.
 LOST = b""
 
@@ -41,7 +41,8 @@ def scripted(*responses, host=None):
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "null")
-            request = Seen(self.path, self.headers["Idempotency-Key"], self.headers["Synod-Ticket"], body)
+            headers = self.headers
+            request = Seen(self.path, headers["Idempotency-Key"], headers["Synod-Ticket"], body, headers["Synod-Emptied"])
             data = responses[min(len(seen), len(responses) - 1)]
             if isinstance(data, dict):
                 data = data.get(self.path)

@@ -113,3 +113,27 @@ def test_watches_stay_with_a_node_that_sends_events(start, cluster, key):
             time.sleep(0.05)
         assert call.receive() == failure("unavailable", "timeout")
         wait_for("the first stream has all events", lambda: call("seen") == writes)
+
+
+def part(revision, last=None, emptied=(), **values):
+    """The event of one revision of a write that may have several."""
+    fields = {"revision": revision, "changes": page(**values)[1]["changes"]}
+    return "change", fields | ({"last_revision": last} if last else {}) | ({"emptied": emptied} if emptied else {})
+
+
+def test_follow_shows_no_part_of_a_write(start):
+    first = stream(page(a="1", b="1", c="1"), ("progress", {"revision": 1}), part(2, 4, a="2"), ends=True)
+    rest = stream(("progress", {"revision": 2}), part(3, 4, b="2"), ("progress", {"revision": 4}))
+    with scripted(first, rest) as (url, _):
+        call = start(url)
+        assert call("follow", "")[0] == 1
+        assert unhexed(call.receive()[1]) == {"a": "2", "b": "2", "c": "1"}
+
+
+def test_follow_drops_an_emptied_range(start):
+    first = stream(page(a="1", b="1", bb="1", c="1"), ("progress", {"revision": 1}), ends=True)
+    with scripted(first, stream(part(2, emptied=[{"start": "b", "end": "c"}], bb="2"))) as (url, seen):
+        call = start(url)
+        assert call("follow", "")[0] == 1
+        assert unhexed(call.receive()[1]) == {"a": "1", "bb": "2", "c": "1"}
+    assert [it.emptied for it in seen] == ["true", "true"]

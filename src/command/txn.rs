@@ -163,6 +163,7 @@ impl TxnLines {
             conditions: conditions?,
             then: actions(self.then)?,
             otherwise: actions(self.otherwise.unwrap_or_default())?,
+            is_divisible: false,
         };
 
         if txn.conditions.is_empty() && txn.then.is_empty() {

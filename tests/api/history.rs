@@ -85,3 +85,34 @@ pub(super) fn compacted<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
         assert_eq!(response.json()["oldest_revision"], oldest);
     }
 }
+
+/// A write with three revisions, and a flush. It leaves the store empty.
+pub(super) fn large_writes<'a>(api: &mut Api<'a>, cluster: &TestCluster, connect: impl Fn() -> Api<'a>) {
+    let mut watches = ["k0", "%fe"].map(|prefix| {
+        let mut watch = connect();
+        watch.send(&format!("GET /v1/watch?prefix={prefix}"), &["Synod-Emptied: true"], "");
+        watch.events();
+        watch
+    });
+    let before = api.get("/v1/keys?count_only").ok()["revision"].as_u64().unwrap();
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.must_call(&["EVAL", "for i = 0, 2999 do redis.call('set', string.format('k%04d', i), '') end", "0"]);
+
+    let mut events = Vec::new();
+    while events.len() < 2 {
+        events.extend(watches[0].events());
+    }
+    assert_eq!(json!([events[0].1, events[0].2["last_revision"]]), json!([before + 1, before + 3]));
+    assert_eq!((&*events[1].0, events[1].1), ("progress", Some(before + 3)));
+    let page = api.get(&format!("/v1/keys?count_only&at={}", before + 1)).ok();
+    assert_eq!(json!([page["count"], page["revision"]]), json!([3_000, before + 3]));
+
+    redis.must("FLUSHALL");
+    let [text, bytes] = watches.each_mut().map(|watch| {
+        let mut events = std::iter::repeat_with(|| watch.events()).flatten();
+        events.find(|(name, ..)| name == "change").unwrap().2
+    });
+    assert_eq!(text, json!({ "revision": before + 4, "emptied": [{ "start": "k0", "end": "k1" }], "changes": [] }));
+    assert_eq!(bytes["emptied"], json!([{ "start_base64": "/g==", "end_base64": "/w==" }]));
+    assert_eq!(api.send("GET /v1/watch?key=k&prev", &["Synod-Emptied: true"], "").error(), "400 bad_request");
+}

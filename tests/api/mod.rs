@@ -55,6 +55,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     assert_eq!(http_get(cluster.api_address(1), "/readyz", "localhost").0, 200);
     api.send("DELETE /v1/keys?all", &[], "").ok();
     assert_eq!(api.get("/v1/keys?count_only").ok()["count"], 0);
+    history::large_writes(api, &cluster, connect);
     history::compacted(api, connect);
     // This cluster has no users.
     assert_eq!(document.unseen(), ["Entry.user", "Key.user", "Change.user"]);

@@ -10,6 +10,7 @@ mod expiry_dates;
 mod export;
 mod history;
 mod install;
+mod large_writes;
 mod lease;
 mod libraries;
 mod lock;

@@ -462,7 +462,7 @@ mod slow {
                 let conditions = tests.into_iter().map(|test| Condition { key: "app/a".into(), test }).collect();
                 scope.spawn(move || {
                     let mut client = support::client(&addresses, Duration::from_secs(2));
-                    client.txn(Txn { conditions, then, otherwise }).unwrap_err();
+                    client.txn(Txn { conditions, then, otherwise, is_divisible: false }).unwrap_err();
                 });
             }
         });

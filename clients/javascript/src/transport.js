@@ -260,9 +260,10 @@ export class Transport {
 }
 
 /** @type {(request: Request) => Message} */
-function messageOf({ path, method, body, once, read, signal }) {
+function messageOf({ path, method, body, once, wantsEmptied, read, signal }) {
   const key = once ? randomUUID() : undefined;
-  return { path, method, body: body ? JSON.stringify(body) : undefined, key, ticket: undefined, read, signal };
+  const text = body ? JSON.stringify(body) : undefined;
+  return { path, method, body: text, key, ticket: undefined, wantsEmptied, read, signal };
 }
 
 /**

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use synod_client::blocking::{Client, Ended, Pipeline};
-use synod_client::{End, Failure};
+use synod_client::{Cause, End, Failure};
 use synod_proto::kv::{Action, Answer, Condition, Done, Load, Op, Ttl, Txn};
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::Content;
@@ -70,6 +70,8 @@ struct Batch {
     /// For the key of a lock: the version that the last look has seen; 0: the key was absent.
     seen_version: Option<u64>,
     looks: u32,
+    /// Whether its transaction was sent as [divisible](Txn::is_divisible).
+    is_divisible: bool,
 }
 
 /// The request that a batch has in flight.
@@ -88,6 +90,8 @@ pub(super) struct Writer {
     /// Existing keys are not overwritten. A condition applies to a whole transaction, so each entry then gets its own
     /// transaction.
     is_if_absent: bool,
+    /// False once the cluster has refused a divisible transaction, because it still runs version 8.
+    has_divisible_txns: bool,
     replacer: Replacer,
     in_place: large::InPlace,
     pub(super) cache: Cache,
@@ -157,7 +161,7 @@ impl Batch {
     }
 
     /// The write of all strings of the batch, or of its collection, which must fit one load.
-    fn op(&self, is_if_absent: bool) -> RequestOp {
+    fn op(&self, is_if_absent: bool, is_divisible: bool) -> RequestOp {
         let version = self.required_version(is_if_absent);
         if let Some(load) = Loads::of(&self.entries[0]).next() {
             return write(Load { if_absent: version == Some(0), ..load });
@@ -168,7 +172,7 @@ impl Batch {
             Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
             Content::Collection(..) | Content::ExpiringHash(_) => None,
         });
-        RequestOp::Write(Op::Txn(Box::new(Txn::when(condition).then(puts))))
+        RequestOp::Write(Op::Txn(Box::new(Txn { is_divisible, ..Txn::when(condition).then(puts) })))
     }
 }
 
@@ -180,6 +184,7 @@ impl Writer {
             open: Pipeline::new(&client),
             client,
             is_if_absent,
+            has_divisible_txns: true,
             replacer: Replacer::new(global)?,
             in_place,
             cache: Cache::new(global)?,
@@ -350,7 +355,9 @@ impl Writer {
         if batch.is_large() {
             return self.write_large(batch);
         }
-        self.submit(batch.op(self.is_if_absent), Batch { step: Step::Write, ..batch });
+
+        let is_divisible = self.has_divisible_txns && batch.entries.len() > 1;
+        self.submit(batch.op(self.is_if_absent, is_divisible), Batch { step: Step::Write, is_divisible, ..batch });
         Ok(())
     }
 
@@ -405,6 +412,12 @@ impl Writer {
                 }
             }
             (Step::Write | Step::Settle(_), End::Done(Served::Done(done))) => self.on_answer(batch, done),
+            (Step::Write, End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), .. }))
+                if batch.is_divisible =>
+            {
+                self.has_divisible_txns = false;
+                self.write(batch)?;
+            }
             (Step::Write, End::Unknown(failure)) => match write {
                 Some(write) => {
                     self.open_keys.extend(batch.keys());

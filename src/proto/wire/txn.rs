@@ -42,6 +42,9 @@ const ANSWER_DECIMAL: u8 = 5;
 const ANSWER_LENGTH: u8 = 6;
 const ANSWER_FAILED: u8 = 7;
 
+/// The bit in the number of conditions that marks a divisible transaction.
+const DIVISIBLE: usize = 1 << 15;
+
 /// Bytes of the shortest condition or action: a byte, and a key without bytes.
 const ITEM_BYTES_MIN: usize = 3;
 
@@ -78,7 +81,7 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
 }
 
 pub(super) fn put_txn(txn: &Txn, out: &mut Writer<'_>) {
-    out.length16(txn.conditions.len());
+    out.length16(txn.conditions.len() + if txn.is_divisible { DIVISIBLE } else { 0 });
     for condition in &txn.conditions {
         put_condition(condition, out);
     }
@@ -91,8 +94,10 @@ pub(super) fn put_txn(txn: &Txn, out: &mut Writer<'_>) {
 }
 
 pub(super) fn take_txn<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Txn<B>, DecodeError> {
+    let word = usize::from(from.u16("condition count")?);
     Ok(Txn {
-        conditions: take_list(from, "condition count", take_condition)?,
+        is_divisible: word & DIVISIBLE != 0,
+        conditions: take_items(from, word & !DIVISIBLE, "condition count", take_condition)?,
         then: take_list(from, "action count", take_action)?,
         otherwise: take_list(from, "action count", take_action)?,
     })
@@ -104,6 +109,15 @@ fn take_list<'a, T>(
     take: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
     let count = usize::from(from.u16(field)?);
+    take_items(from, count, field, take)
+}
+
+fn take_items<'a, T>(
+    from: &mut Reader<'a>,
+    count: usize,
+    field: &'static str,
+    take: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
     let count = from.items(count, 1, field)?;
     let mut items = Vec::with_capacity(count.min(ACTIONS_MAX));
     for _ in 0..count {

@@ -36,6 +36,7 @@ pub(crate) fn draw(id: OpId, at_least: Slot, rng: &mut Rng) -> RequestOp {
             conditions: (0..rng.usize(0..2)).map(|_| condition(rng)).collect(),
             then: (0..rng.usize(1..5)).map(|_| action(rng)).collect(),
             otherwise: (0..rng.usize(0..2)).map(|_| action(rng)).collect(),
+            is_divisible: false,
         },
     };
     RequestOp::Write(Op::Txn(Box::new(named(txn, id))))

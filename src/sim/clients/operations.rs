@@ -91,7 +91,7 @@ fn txn(id: OpId, rng: &mut Rng) -> Txn {
         conditions.clear();
         then.push(action(id, rng));
     }
-    named(Txn { conditions, then, otherwise }, id)
+    named(Txn { conditions, then, otherwise, is_divisible: false }, id)
 }
 
 /// Adds a last action that names the transaction, and runs only if the conditions do not hold.

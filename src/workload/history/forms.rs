@@ -55,6 +55,7 @@ pub(crate) fn txn(value: &Value) -> Option<Txn> {
         conditions: items(object.get("if"), condition)?,
         then: items(object.get("then"), action)?,
         otherwise: items(object.get("else"), action)?,
+        is_divisible: false,
     })
 }
 

@@ -43,6 +43,7 @@ fn put_or_get() -> Op {
         conditions: vec![Condition { key: color(), test: Test::Absent }],
         then: vec![Action::Put { key: color(), value: bytes("blue"), ttl: Ttl::After(30_000) }],
         otherwise: vec![Action::Get { key: color() }],
+        is_divisible: false,
     }))
 }
 
@@ -68,6 +69,7 @@ fn txn_of_all() -> Op {
             Action::SetRange { key: key(), offset: 2, part: bytes("9") },
         ],
         otherwise: vec![Action::Put { key: key(), value: bytes("7"), ttl: Ttl::Keep }],
+        is_divisible: false,
     }))
 }
 

@@ -117,7 +117,7 @@ impl Store {
 
     /// Notes that the revisions from `first` on, if there are any, are one write.
     #[inline]
-    pub(super) fn end_write(&mut self, first: u64, is_divisible: bool) {
+    pub(in crate::kv) fn end_write(&mut self, first: u64, is_divisible: bool) {
         let last = self.revision;
         if first < last || (is_divisible && first == last) {
             let forgotten = self.recent.complete_after().min(self.history.oldest(last));

@@ -238,3 +238,63 @@ fn the_gap_of_a_restore_has_no_history() {
     store.commit(store::single::Change::Remove { key: b"k" });
     assert_eq!(store.history.oldest(store.revision()), REVISION_GAP);
 }
+
+/// One program that gives `count` keys this value.
+fn set_keys(log: &mut Programs, count: usize, value: &[u8]) {
+    log.run(|view| {
+        for key in (0..count).map(|number| format!("k{number:05}")) {
+            view.emit(Effect::Put { key: key.as_bytes(), value, deadline: Deadline::Never }).unwrap();
+        }
+    });
+}
+
+#[test]
+fn read_inside_a_large_write_shows_all_of_it() {
+    let mut log = Programs::new();
+    log.state.set_history_budget(HISTORY_BYTES);
+    log.write(put_of("before", "v"));
+    set_keys(&mut log, 3_000, b"v");
+    log.write(put_of("after", "v"));
+
+    let count_at = |revision| log.state.query(&Query::Range(Range::default()).at(revision), log.now).count;
+    assert_eq!([1, 2, 3, 4, 5].map(count_at), [1, 3_001, 3_001, 3_001, 3_002]);
+}
+
+#[test]
+fn pages_of_an_old_read_share_one_search() {
+    const KEYS: usize = 5_000;
+    // The smaller history has all records, but a quarter of it holds only half of the found ones.
+    for (history_bytes, searches_max) in [(HISTORY_BYTES, 1), (800 << 10, 2)] {
+        for reverse in [false, true] {
+            let mut log = Programs::new();
+            log.state.set_history_budget(history_bytes);
+            set_keys(&mut log, KEYS, b"old");
+            let revision = log.state.revision();
+            set_keys(&mut log, KEYS, b"new");
+
+            let mut searches = Searches::default();
+            let mut records_left = usize::MAX;
+            let mut keys = Vec::new();
+            let mut next = Some(Range { limit: 100, reverse, ..Range::default() });
+            while let Some(range) = next {
+                let mut read = OldRead::new(revision, Query::Range(range.clone()), 0, &log.state);
+                searches.resume(&mut read, &log.state);
+                let filled = read.advance(&log.state, &mut records_left, PAGE_BYTES).unwrap();
+                searches.keep(&mut read, &filled, &log.state);
+
+                assert!(filled.page.entries.iter().all(|entry| entry.value.value == "old"));
+                keys.extend(filled.page.entries.into_iter().map(|entry| entry.key));
+                next = filled.page.next.map(|next| {
+                    if reverse {
+                        Range { end: next, ..range }
+                    } else {
+                        Range { start: next, ..range }
+                    }
+                });
+            }
+
+            assert!(keys.len() == KEYS && keys.is_sorted_by(|one, next| one != next && (one > next) == reverse));
+            assert_eq!(usize::MAX - records_left, searches_max * KEYS, "{history_bytes} bytes");
+        }
+    }
+}

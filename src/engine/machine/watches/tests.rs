@@ -1,7 +1,7 @@
 use super::*;
 use crate::kv::query::PAGE_BYTES;
-use crate::kv::testing::{ClientLog, put_of};
-use crate::kv::{Action, Op, Ttl, Txn};
+use crate::kv::testing::{ClientLog, Programs, put_of};
+use crate::kv::{Action, Deadline, Effect, Op, Ttl, Txn, WriteSpan};
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_proto::wire::Served;
@@ -492,4 +492,100 @@ fn watches_that_keep_arriving_at_old_revisions_do_not_hold_back_earlier_ones() {
         served.extend(told.filter(|(_, told)| matches!(told, Served::Changes(list) if !list.changes.is_empty())));
     }
     assert!(served.into_iter().map(|(request, _)| request).eq(0..5));
+}
+
+/// All lists that each watch gets until none can go on, by its request.
+fn all_lists(watches: &mut Watches, state: &State) -> BTreeMap<u64, Vec<KeyChanges>> {
+    let mut lists = BTreeMap::<u64, Vec<KeyChanges>>::new();
+    loop {
+        for (request, served) in report(watches, Time::ZERO, state, FRESH) {
+            let Served::Changes(list) = served else { panic!("{served:?}") };
+            lists.entry(request).or_default().push(list);
+        }
+        if !watches.has_more() {
+            return lists;
+        }
+    }
+}
+
+/// One program that sets the keys from `k0000` on.
+fn set_keys(log: &mut Programs, count: usize) {
+    log.run(|view| {
+        for key in (0..count).map(|number| format!("k{number:04}")) {
+            view.emit(Effect::Put { key: key.as_bytes(), value: b"v", deadline: Deadline::Never }).unwrap();
+        }
+    });
+}
+
+#[test]
+fn large_write_is_named_in_each_of_its_lists() {
+    let mut log = Programs::new();
+    let mut watches = Watches::new(100, Duration::from_millis(300));
+    for (request, prefix) in [(1, "k"), (2, "k00"), (3, "other")] {
+        watches.begin(Time::ZERO, id(1 + request, request), Range::of_prefix(prefix), 0, &log.state).unwrap();
+    }
+    all_lists(&mut watches, &log.state);
+    set_keys(&mut log, 3_000);
+
+    let lists = all_lists(&mut watches, &log.state);
+    let outline = |request| Vec::from_iter(lists[&request].iter().map(|list| (list.revision, list.changes.len())));
+    assert_eq!(outline(1), [(1, 1_024), (2, 1_024), (3, 952)]);
+    assert_eq!(outline(2), [(1, 100), (3, 0)], "the end is reported although it has no key in the range");
+    assert!(!lists.contains_key(&3));
+    let write = WriteSpan { first: 1, last: 3, is_divisible: false };
+    assert!(lists.values().flatten().all(|list| *list.writes == [write]));
+}
+
+#[test]
+fn flush_is_reported_once() {
+    let mut log = Programs::new();
+    set_keys(&mut log, 3_000);
+    let before = log.state.revision();
+    let asking = Range { reports_emptied: true, ..Range::of_prefix("k") };
+    let mut watches = new_watches();
+    watches.begin(Time::ZERO, id(1, 1), asking.clone(), before, &log.state).unwrap();
+    watches.begin(Time::ZERO, id(2, 2), Range::of_prefix("k"), before, &log.state).unwrap();
+    all_lists(&mut watches, &log.state);
+
+    log.run(|view| view.emit(Effect::Flush { databases: 1 }).unwrap());
+    let mut lists = all_lists(&mut watches, &log.state);
+    let removed_at_once = 3_000 - log.state.keys();
+    watches.begin(Time::ZERO, id(3, 3), asking, log.state.revision(), &log.state).unwrap();
+    log.write(put_of("k2999", "new"));
+    while log.state.has_flushed_keys() {
+        log.write(put_of("other", "v"));
+    }
+    for (request, later) in all_lists(&mut watches, &log.state) {
+        lists.entry(request).or_default().extend(later);
+    }
+
+    let emptied = |request| Vec::from_iter(lists[&request].iter().flat_map(|list| list.emptied.clone()));
+    let changes = |request| lists[&request].iter().map(|list| list.changes.len()).sum::<usize>();
+    assert_eq!(
+        (emptied(1), changes(1)),
+        (vec![Emptied { revision: before + 1, start: "k".into(), end: "l".into() }], 1)
+    );
+    assert_eq!((emptied(2), changes(2)), (vec![], 3_001));
+    assert_eq!(
+        (emptied(3), changes(3)),
+        (vec![], 3_001 - removed_at_once),
+        "it may come from a node that has not told it"
+    );
+}
+
+#[test]
+fn many_flushes_take_several_lists() {
+    let mut log = Programs::new();
+    for _ in 0..LIST_EMPTIED_MAX + 10 {
+        set_keys(&mut log, 1);
+        log.run(|view| view.emit(Effect::Flush { databases: 1 }).unwrap());
+    }
+    let mut watches = new_watches();
+    watches
+        .begin(Time::ZERO, id(1, 1), Range { reports_emptied: true, ..Range::of_prefix("k") }, 0, &log.state)
+        .unwrap();
+
+    let lists = &all_lists(&mut watches, &log.state)[&1];
+    let sizes = Vec::from_iter(lists.iter().map(|list| (list.emptied.len(), list.changes.len())));
+    assert_eq!(sizes, [(LIST_EMPTIED_MAX, LIST_EMPTIED_MAX), (10, 10)]);
 }

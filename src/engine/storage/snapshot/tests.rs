@@ -51,6 +51,7 @@ pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> S
             Action::Get { key: key() },
         ],
         otherwise: Vec::new(),
+        is_divisible: false,
     };
     let command = Command {
         writer: Writer::Client { id: 9, valid_until: LogTime(5_000) },

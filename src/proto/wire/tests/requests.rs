@@ -84,7 +84,12 @@ fn txn() -> BoxedStrategy<Txn> {
     ];
     let condition = (bytes(20), test).prop_map(|(key, test)| Condition { key, test });
     (vec(condition, 0..4), vec(action(), 0..6), vec(action(), 0..3))
-        .prop_map(|(conditions, then, otherwise)| Txn { conditions, then, otherwise })
+        .prop_map(|(conditions, then, otherwise)| Txn {
+            is_divisible: then.len() % 2 == 1,
+            conditions,
+            then,
+            otherwise,
+        })
         .boxed()
 }
 

@@ -196,7 +196,7 @@ impl Clients {
             };
             Condition { key: self.key(), test }
         });
-        Txn { conditions: conditions.collect(), then: self.actions(), otherwise: self.actions() }
+        Txn { conditions: conditions.collect(), then: self.actions(), otherwise: self.actions(), is_divisible: false }
     }
 
     fn actions(&mut self) -> Vec<Action> {

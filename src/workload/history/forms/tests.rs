@@ -35,6 +35,7 @@ fn transactions_read_back() {
         otherwise: [Ttl::Never, Ttl::Keep, Ttl::After(5), Ttl::At(6)]
             .map(|ttl| Action::Put { key: bytes("k"), value: bytes("v"), ttl })
             .to_vec(),
+        is_divisible: false,
     };
     for expected in [full, Txn::default()] {
         assert_eq!(txn(&of_txn(&expected)), Some(expected));

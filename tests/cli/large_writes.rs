@@ -1,0 +1,69 @@
+//! Writes that take several revisions, and writes that consist of independent commands.
+
+use crate::support::redis::Redis;
+use crate::support::run::{Run, synod};
+use crate::support::{PATIENCE, TestCluster, client, start_cluster};
+use synod::kv::{Range, WriteSpan};
+use synod_lab::cluster::local::REDIS_ADDRESS;
+
+/// A node with one key in revision 1, and 3,000 more in the revisions 2 to 4.
+fn after_large_write() -> (TestCluster, Redis) {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.must("SET k2999 old");
+    redis.must_call(&["EVAL", "for i = 0, 2999 do redis.call('set', string.format('k%04d', i), 'new') end", "0"]);
+    (cluster, redis)
+}
+
+#[test]
+fn commands_show_no_part_of_a_large_write() {
+    let (mut cluster, _) = after_large_write();
+    let history = cluster.synod(["history", "k2999", "--from", "1"]).run().reports(0, "revisions 2 to 4 are one write");
+    assert_eq!(history.stdout, "1\twas\tk2999\told\n4\tput\tk2999\tnew\n");
+    cluster.synod(["history", "--prefix", "k", "--from", "2"]).run().reports(0, "0 changes after revision 4");
+    let change = cluster.synod(["--output", "json", "history", "k1500"]).run().json();
+    assert_eq!([&change["first_revision"], &change["revision"], &change["last_revision"]], [2, 3, 4]);
+
+    assert_eq!(cluster.synod(["list", "--count", "--at", "2"]).run().ok().stdout, "3000\n");
+    let export = cluster.synod(["export", "--at", "3"]).run().reports(0, "--at 1 shows the state before");
+    assert_eq!(export.stdout.matches(r#""new""#).count(), 3_000);
+    let hook = ["watch", "k0000", "--from", "1", "--", "sh", "-c", "echo $SYNOD_REVISION $SYNOD_LAST_REVISION; exit 9"];
+    assert_eq!(cluster.synod(hook).run().stdout, "2 4\n");
+
+    cluster.kill_all();
+    let from_files = |words: &[&str]| synod(words).arg("--data-dir").arg(cluster.data_dir(1)).run();
+    from_files(&["history", "k1500"]).reports(0, "revisions 2 to 4 are one write");
+    from_files(&["history", "--from", "2"]).reports(0, "0 changes");
+    let place = tempfile::tempdir().expect("a temporary directory");
+    let backup = place.path().join("backup");
+    let refusal = from_files(&["salvage", backup.to_str().expect("it is text"), "--at", "3"]);
+    assert!(!backup.exists() && refusal.text().contains("are revision 1 ("), "{}", refusal.text());
+}
+
+#[test]
+fn watch_of_writes_returns_each_as_a_whole() {
+    let (cluster, mut redis) = after_large_write();
+    redis.must("FLUSHALL");
+    redis.must("SET k2998 again");
+
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let writes = client.watch_writes(Range::of_prefix("k"), Some(0)).expect("a watch").take(4);
+    let sizes = writes.map(|write| write.map(|write| (write.emptied.len(), write.changes.len())).expect("it goes on"));
+    assert_eq!(Vec::from_iter(sizes), [(0, 1), (0, 3_000), (1, 0), (0, 1)]);
+}
+
+#[test]
+fn independent_commands_are_a_divisible_write() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.pipeline([&["INCR", "a"], &["INCR", "b"]]);
+    redis.pipeline([&["MULTI"], &["INCR", "a"], &["INCR", "b"], &["EXEC"]]);
+    redis.pipeline([&["INCR", "b"], &["RENAME", "a", "c"]]);
+    cluster.synod(["import", "-"]).run_with("{\"key\":\"a\",\"value\":\"\"}\n{\"key\":\"b\",\"value\":\"\"}").ok();
+
+    let mut watch = client(&cluster.addresses(), PATIENCE).watch(Range::of_key("a"), Some(0)).expect("a watch");
+    for (revision, is_divisible) in [(1, true), (2, false), (3, false), (4, true)] {
+        let change = watch.next().expect("it goes on").expect("a change");
+        assert_eq!(watch.write_of(change.revision), WriteSpan { is_divisible, ..WriteSpan::single(revision) });
+    }
+}
