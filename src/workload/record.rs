@@ -225,7 +225,7 @@ fn cas_by_version(key: Bytes, version: u64, value: Bytes) -> Txn {
     Txn {
         conditions: vec![Condition { key: key.clone(), test: Test::Version(version) }],
         then: vec![Action::Put { key, value, ttl: Ttl::Never }],
-        otherwise: Vec::new(),
+        ..Txn::default()
     }
 }
 
