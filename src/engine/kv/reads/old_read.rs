@@ -55,7 +55,10 @@ pub(crate) struct Searches(VecDeque<OldRead>);
 impl Searches {
     /// Takes the search of a read that has found `filled`, unless that is its last page.
     pub(crate) fn keep(&mut self, read: &mut OldRead, filled: &Filled, state: &State) {
-        if filled.page.next.is_none() || !matches!(read.query, Query::Range(_)) {
+        let Query::Range(range) = &read.query else { return };
+        // A page that has reached its limit names no next one, but its reader may well go on.
+        let is_at_limit = range.limit > 0 && filled.page.count == u64::from(range.limit);
+        if filled.page.next.is_none() && !is_at_limit {
             return;
         }
 

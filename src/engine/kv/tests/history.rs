@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
+use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX, next_key};
 
 fn key(rng: &mut Rng) -> Bytes {
     ["a", "b", "c", "d", "e", "f, which is longer than most keys are"][rng.usize(..6)].into()
@@ -283,12 +283,13 @@ fn pages_of_an_old_read_share_one_search() {
                 searches.keep(&mut read, &filled, &log.state);
 
                 assert!(filled.page.entries.iter().all(|entry| entry.value.value == "old"));
+                let last = filled.page.entries.last().map(|entry| entry.key.clone());
                 keys.extend(filled.page.entries.into_iter().map(|entry| entry.key));
-                next = filled.page.next.map(|next| {
+                next = last.map(|last| {
                     if reverse {
-                        Range { end: next, ..range }
+                        Range { end: last, ..range }
                     } else {
-                        Range { start: next, ..range }
+                        Range { start: next_key(&last), ..range }
                     }
                 });
             }
