@@ -139,7 +139,7 @@ func (c *Client) run(ctx context.Context, op Op, conditions ...Cond) (Answer, in
 	return result.Answers[0], result.Revision, nil
 }
 
-// Txn runs a transaction. A condition that does not hold is no error. If a write fails, such as an
+// Txn runs a transaction. A condition that does not hold is no error. If an action fails, such as an
 // increment of a text, nothing is changed, and the error is [ErrNotDone].
 func (c *Client) Txn(ctx context.Context, txn Txn) (TxnResult, error) {
 	done, err := c.call(ctx, request{path: "/v1/txn", body: txn.body(), once: true})
@@ -166,7 +166,7 @@ func (t Txn) failedWrite(done *reply) *Error {
 		return newError(ErrUnknownOutcome, done.Error, done.Message)
 	}
 
-	// Only the failure of a single action has status 200. Anything else promises no rollback.
+	// A node of 0.14.0 reports a lone failed write with status 200. Anything else promises no rollback.
 	kind := ErrUnknownOutcome
 	if len(done.Answers) == 1 {
 		kind = ErrNotDone

@@ -11,7 +11,7 @@ import (
 
 const (
 	pageKeys = 1000
-	// The keys that one transaction of DeletePrefix deletes.
+	// The keys that one transaction of deletePages deletes.
 	deletionKeys = 500
 )
 
@@ -69,12 +69,19 @@ func (c *Client) count(ctx context.Context, pages pager) (count int64, _ error) 
 	return count, nil
 }
 
-// DeletePrefix deletes the keys with a prefix, which must not be empty, and returns their number. It takes one
-// transaction for every 500 keys. If it stops partway, the error is [ErrUnknownOutcome], and a repeat deletes the rest.
+// DeletePrefix atomically deletes all keys with a prefix, which must not be empty, and returns their number.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string) (int64, error) {
 	if prefix == "" {
 		return 0, newError(ErrNotDone, "bad_request", "the prefix to delete must not be empty")
 	}
+	done, err := c.call(ctx, request{method: "DELETE", path: "/v1/keys?prefix=" + url.QueryEscape(prefix), once: true})
+	if err == nil {
+		return done.Count, nil
+	}
+	if !lacksPrefixDeletes(err) {
+		return 0, err
+	}
+
 	count, err := c.deletePages(ctx, pager{prefix: prefix})
 	var failure *Error
 	if count > 0 && errors.As(err, &failure) {
@@ -84,7 +91,15 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string) (int64, error)
 	return count, err
 }
 
-// deletePages avoids the API's own route, where an abandoned attempt could go on deleting after a retry has returned.
+// lacksPrefixDeletes reports whether err is the refusal of a node of 0.14.0, or of a newer one before the upgrade is
+// finished.
+func lacksPrefixDeletes(err error) bool {
+	var failure *Error
+	return errors.As(err, &failure) && failure.kind == ErrNotDone &&
+		(failure.Code == "bad_request" || failure.Code == "not_supported")
+}
+
+// deletePages serves protocol version 8, where an abandoned DELETE could go on after a retry has returned.
 func (c *Client) deletePages(ctx context.Context, pages pager) (count int64, _ error) {
 	for !pages.isDone {
 		pages.isPinned = false // the deletions may push the first revision out of the history

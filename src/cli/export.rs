@@ -344,7 +344,7 @@ fn from_backup(file: File, name: &str, prefix: &[u8], mut wanted: BTreeSet<Vec<u
                         collection.push(subkey, value, &mut lines)
                     }
                     (ItemRef::Lease { head, .. }, _) => ttls.add_lease(head),
-                    (ItemRef::Flush(flush), _) => ttls.add_flush(flush),
+                    (ItemRef::Flush(_) | ItemRef::PrefixDelete(_), _) => ttls.flushed.add(item),
                     (ItemRef::Key { key, value, expiry }, _) => {
                         lines.extend(
                             select(key, value.version, expiry)

@@ -168,7 +168,7 @@ fn flush_warning(args: &SalvageArgs, state: &State) -> Option<String> {
     let before = args.at.and(state.revision_before_unfinished_flushes())?;
     let revision = state.revision();
     Some(format!(
-        "revision {revision} is within a flush, so the backup has none of its keys. For them, use --at {before}"
+        "revision {revision} is within a flush or prefix delete, so the backup has none of its keys. For them, use --at {before}"
     ))
 }
 

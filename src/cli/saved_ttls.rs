@@ -4,8 +4,8 @@ use super::collection_writes::entry::unix_ms;
 use std::collections::BTreeMap;
 use std::fs::File;
 use synod_engine::kv::field_ttls::FieldTtls;
-use synod_engine::kv::item::{Flush, ItemRef, LeaseHead, Summary};
-use synod_engine::kv::{Expiry, LeaseNumber, Lifetime, Tree, databases};
+use synod_engine::kv::item::{ItemRef, LeaseHead, Summary};
+use synod_engine::kv::{Expiry, FlushedVersions, LeaseNumber, Lifetime, Tree};
 use synod_engine::storage::snapshot::SnapshotReader;
 use synod_engine::storage::{OpenError, backup};
 use synod_paxos::LogTime;
@@ -18,28 +18,22 @@ pub(super) struct SavedTtls {
     /// The date of `log_time`. `None`: the backup has none.
     pub(super) unix_ms: Option<u64>,
     leases: BTreeMap<LeaseNumber, LogTime>,
-    /// The revision before the last flush of each database.
-    flushes: BTreeMap<u8, u64>,
+    pub(super) flushed: FlushedVersions,
 }
 
 impl SavedTtls {
     pub(super) fn new(summary: &Summary) -> SavedTtls {
         let unix_ms = Some(summary.timeline.unix_ms).filter(|unix_ms| *unix_ms > 0);
-        SavedTtls { log_time: summary.log_time, unix_ms, leases: BTreeMap::new(), flushes: BTreeMap::new() }
+        SavedTtls { log_time: summary.log_time, unix_ms, leases: BTreeMap::new(), flushed: FlushedVersions::default() }
     }
 
     pub(super) fn add_lease(&mut self, head: LeaseHead) {
         self.leases.insert(head.number, head.deadline);
     }
 
-    pub(super) fn add_flush(&mut self, flush: Flush) {
-        self.flushes.insert(flush.db, flush.revision);
-    }
-
     /// The time that a key had left in the backup, which is none if it was flushed. `None`: it never expires.
     pub(super) fn ttl_ms(&self, key: &[u8], version: u64, expiry: Option<Expiry>) -> Option<u64> {
-        let flushed_upto = databases::owner(key).and_then(|db| self.flushes.get(&db));
-        if flushed_upto.is_some_and(|revision| version <= *revision) {
+        if self.flushed.has(key, version) {
             return Some(0);
         }
 
@@ -92,7 +86,7 @@ impl Expiries {
                 match (item, &mut hash) {
                     (ItemRef::Element { subkey, value }, Some((_, elements))) => _ = elements.insert(subkey, value),
                     (ItemRef::Lease { head, .. }, _) => ttls.add_lease(head),
-                    (ItemRef::Flush(flush), _) => ttls.add_flush(flush),
+                    (ItemRef::Flush(_) | ItemRef::PrefixDelete(_), _) => ttls.flushed.add(item),
                     (ItemRef::Key { key, value, expiry }, _) => {
                         expiries.add(ttls.ttl_ms(key, value.version, expiry), age_ms)
                     }

@@ -97,7 +97,7 @@ pub(crate) fn txn(txn: Txn) -> Call<TxnDone> {
     transact(txn, txn_done)
 }
 
-/// Turns the answer of a transaction into an error if one of its `writes` has failed.
+/// Turns the answer of a transaction into an error if one of its actions has failed it.
 pub(crate) fn check_writes(writes: &KeyWrites, done: TxnDone) -> Result<TxnDone, Error> {
     let Some(failed) = writes.first_failed(done.held, &done.answers) else { return Ok(done) };
     Err(Error::NotDone(rejection(

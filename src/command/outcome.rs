@@ -97,7 +97,7 @@ impl AnswerKind {
             Served::Done(done) => match done.answer {
                 Answer::Opened { .. } => AnswerKind::Opened,
                 Answer::Closed => AnswerKind::Closed,
-                Answer::Written { .. } => AnswerKind::Written,
+                Answer::Written { .. } | Answer::Deleted { .. } => AnswerKind::Written,
                 Answer::Exists { .. } => AnswerKind::Exists,
                 Answer::NotFound => AnswerKind::NotFound,
                 Answer::CasFailed { .. } => AnswerKind::CasFailed,

@@ -149,7 +149,9 @@ impl Form {
             return None;
         }
 
-        let failed = answers.last().filter(|answer| matches!(answer, ActionAnswer::Failed(_)))?;
+        answers.last().filter(|answer| matches!(answer, ActionAnswer::Failed(_)))?;
+        // The last action may have been rolled back for an earlier one.
+        let failed = answers.iter().rfind(|answer| answer.own_error().is_some())?;
         Some(Shape::Action(failed.clone()))
     }
 

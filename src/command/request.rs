@@ -109,10 +109,9 @@ impl DataCommand {
                 plain(Op::Del { key, want_previous: prev })
             }
             DataCommand::Del { key: Some(_), .. } => (transaction(self)?, Form::Del),
+            DataCommand::Del { prefix: Some(prefix), yes: true, .. } => plain(Op::DelPrefix { prefix }),
             DataCommand::Del { key: None, .. } => {
-                let words =
-                    "del --prefix takes several transactions, which only the command line runs; name the keys here";
-                return Err(ParseError::usage(words));
+                return Err(ParseError::usage("del --prefix needs --yes here, because nothing asks for confirmation"));
             }
             DataCommand::Cas { key, old, version, new, prev, ttl: None, lease: None, keep_ttl: false } => {
                 let mut op = Op::Cas { key, expect: expected(old, version)?, value: new, want_previous: prev };

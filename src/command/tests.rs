@@ -222,7 +222,7 @@ fn bad_input_gets_one_sentence_that_names_the_cause() {
         ("list --from b --to a", "--from is above --to"),
         ("list --values --count", "cannot be used with"),
         ("list --vlaues", "--vlaues"),
-        ("del --prefix a", "only the command line"),
+        ("del --prefix a", "needs --yes"),
         ("del --prefix ''", "the prefix is empty"),
         ("del", "missing"),
         ("del a --prefix b", "cannot be used with"),

@@ -2,8 +2,8 @@
 //! `docs/reference/workloads.md` has its rules, which the reader enforces.
 //!
 //! A line is an [`Event`]; an invocation and its completion are an [`Operation`]. The end of an operation that was done
-//! also has its [`Place`] in the order of the store, if the store reports one. Transactions, reads of several keys and
-//! watches have no `key`; `forms` has the form of their values.
+//! also has its [`Place`] in the order of the store, if the store reports one. Transactions, prefix deletes, reads of several
+//! keys and watches have no `key`; `forms` has the form of their values.
 //!
 //! Not here: what operations mean, and whether a history is linearizable ([`super::check`]).
 
@@ -33,6 +33,8 @@ pub enum Function {
     Cas,
     /// Argument: conditions and actions. Result: the answers.
     Txn,
+    /// Argument: a prefix. Result: the number of keys that had it.
+    DeletePrefix,
     /// Argument: a list or a range of keys. Result: a page of entries.
     Range,
     /// Argument: a range of keys and a revision. Result: all changes after that revision, up to another.
@@ -117,6 +119,8 @@ pub struct History {
     pub exact_ttls_from: Option<u64>,
     /// From this time on a failed write rolls its transaction back; `None`: the history does not say so.
     pub whole_txns_from: Option<u64>,
+    /// The same for a failed `get` or action on a lease.
+    pub strict_txns_from: Option<u64>,
 }
 
 impl History {
@@ -129,22 +133,28 @@ impl History {
     pub(crate) fn has_whole_txns_at(&self, time: u64) -> bool {
         self.whole_txns_from.is_some_and(|from| from <= time)
     }
+
+    /// Whether it also changes nothing if another action fails.
+    pub(crate) fn has_strict_txns_at(&self, time: u64) -> bool {
+        self.strict_txns_from.is_some_and(|from| from <= time)
+    }
 }
 
 impl Function {
-    const ALL: [Function; 7] = [
+    const ALL: [Function; 8] = [
         Function::Put,
         Function::Get,
         Function::Delete,
         Function::Cas,
         Function::Txn,
+        Function::DeletePrefix,
         Function::Range,
         Function::Watch,
     ];
 
     /// Whether operations of this kind are on one key, which stands in `key`.
     pub(crate) fn has_key(self) -> bool {
-        !matches!(self, Function::Txn | Function::Range | Function::Watch)
+        !matches!(self, Function::Txn | Function::DeletePrefix | Function::Range | Function::Watch)
     }
 
     /// The name in the field `f`.
@@ -155,6 +165,7 @@ impl Function {
             Function::Delete => "delete",
             Function::Cas => "cas",
             Function::Txn => "txn",
+            Function::DeletePrefix => "delete_prefix",
             Function::Range => "range",
             Function::Watch => "watch",
         }
@@ -247,6 +258,7 @@ pub(crate) struct HistoryBuilder {
     events: u64,
     exact_ttls_from: Option<u64>,
     whole_txns_from: Option<u64>,
+    strict_txns_from: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -273,6 +285,9 @@ impl HistoryBuilder {
         }
         if event.protocol >= Some(Capability::WholeTransactions.version().into()) {
             self.whole_txns_from.get_or_insert(event.time);
+        }
+        if event.protocol >= Some(Capability::StrictTransactions.version().into()) {
+            self.strict_txns_from.get_or_insert(event.time);
         }
 
         let process = self.processes.entry(event.process).or_insert(Process::Idle);
@@ -322,6 +337,7 @@ impl HistoryBuilder {
             operations: self.operations,
             exact_ttls_from: self.exact_ttls_from,
             whole_txns_from: self.whole_txns_from,
+            strict_txns_from: self.strict_txns_from,
         }
     }
 }
@@ -444,6 +460,7 @@ fn check_argument(function: Function, value: &Value) -> Result<(), LineError> {
             forms::txn(value).is_some(),
             "for a txn an object with if, then and else, whose actions have an f, and a key or a lease",
         ),
+        Function::DeletePrefix => (forms::bytes_of(value).is_some(), "for a delete_prefix the prefix"),
         Function::Range => (forms::query(value).is_some(), "for a range an object with keys, or with start and end"),
         Function::Watch => (
             matches!(forms::query(value), Some(Query::Changes { .. })),

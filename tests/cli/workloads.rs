@@ -146,7 +146,7 @@ expect txn p99 < 30s
         ("txn\n  put a 1 --ttl 0s\nend\n", "line 2, column 3: a TTL must be above zero"),
         ("txn\nend\n", "line 1, column 1: the transaction is empty"),
         ("txn\n  get a\n", "line 1, column 1: this `txn` has no `end`"),
-        ("del --prefix a\n", "line 1, column 1: del --prefix takes several"),
+        ("del --prefix a\n", "line 1, column 1: del --prefix needs --yes"),
         ("settle x\n", "line 1, column 1: settle resolves"),
     ] {
         run_script(cluster, text, &[]).shows(2, expected);

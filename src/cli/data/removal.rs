@@ -1,4 +1,4 @@
-//! `synod del --prefix`: removes many keys, after asking.
+//! `synod del --prefix`: removes all keys with a prefix, after asking.
 
 use super::hints::explain_no_key;
 use super::requests::run_all;
@@ -8,16 +8,15 @@ use super::undo::{Affected, Trail, losses};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
-use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
 use synod_client::blocking::Client;
 use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
-use synod_client::tasks::removal::KEYS_PER_TXN;
+use synod_client::tasks::removal::Removal;
 use synod_client::{Cause, End, Failure};
 use synod_command::console::{counted, print_error, report};
 use synod_command::render::quote;
-use synod_proto::kv::{Action, ActionAnswer, Answer, Done, Op, Query, Range, RangeContent, Txn};
+use synod_proto::kv::{Answer, Done, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Number of keys that the confirmation prompt lists.
@@ -26,7 +25,7 @@ const SAMPLES_MAX: u32 = 5;
 /// How the removal has ended.
 enum Outcome {
     Complete,
-    /// By a signal, before the last key.
+    /// By a signal, before the last request.
     Interrupted,
     Failed(End),
 }
@@ -59,8 +58,14 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     }
 
     let mut trail = Trail::new(global, &prefix);
-    let mut removed = 0;
-    let code = match remove(client, range, &mut trail, &mut removed) {
+    let mut removal = Removal::new(range);
+    let outcome = remove(client, &mut removal, &mut trail);
+    for revision in removal.revisions() {
+        trail.add_revision(*revision);
+    }
+
+    let removed = removal.removed();
+    let code = match outcome {
         Ok(Outcome::Complete) => {
             let output = match global.output {
                 Output::Json => line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
@@ -95,65 +100,40 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     Ok(code)
 }
 
-/// Reads the keys of a range page by page, and deletes them in transactions, several at a time. `removed` counts the keys
-/// that are certainly gone.
-fn remove(client: &mut Client, range: Range, trail: &mut Trail<'_>, removed: &mut u64) -> io::Result<Outcome> {
-    // The tag of a read is its query. A transaction has none.
-    let mut pipeline = SettlingPipeline::<Option<Query>>::new(client);
-    let mut next_page = Some(Query::Range(Range { content: RangeContent::Keys, ..range }));
-    let mut keys = VecDeque::<Bytes>::new();
-    let mut failure = None::<End>;
-
-    loop {
-        if failure.is_none() && !trail.is_interrupted() {
-            while !keys.is_empty() && pipeline.has_space() {
-                let deletes = keys.drain(..KEYS_PER_TXN.min(keys.len())).map(Action::del);
-                pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(Txn::default().then(deletes)))), None);
-            }
-            if keys.is_empty()
-                && let Some(query) = next_page.take()
-            {
-                pipeline.submit(client, RequestOp::Query(query.clone()), Some(query));
-            }
-        }
-
-        let Some(ended) = pipeline.wait(client)? else { break };
-        trail.add_if_unknown(&ended);
-        match (ended.tag, ended.end) {
-            (Some(query), End::Done(Served::Done(Done { revision, answer: Answer::Page(page), .. }))) => {
-                trail.begin_after(revision)?;
-                next_page = query.after(&page);
-                keys.extend(page.entries.into_iter().map(|entry| entry.key));
-            }
-            (None, End::Done(Served::Done(Done { revision, answer: Answer::Txn(txn), .. }))) => {
-                let count = txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done).count();
-                *removed += count as u64;
-                // A transaction that removes nothing is answered with the revision of another client's write.
-                if count > 0 {
-                    trail.add_revision(revision);
-                }
-            }
-            (query, End::Done(_)) => {
-                let unexpected =
-                    Failure { cause: Cause::Protocol, tries: 1, detail: "unexpected reply".into(), reason: None };
-                failure = Some(if query.is_some() {
-                    End::NotDone(unexpected)
-                } else {
-                    trail.mark_incomplete();
-                    End::Unknown(unexpected)
-                });
-            }
-            // An unknown outcome matters more than a refusal.
-            (_, end) if failure.is_none() || end.is_maybe_done() => failure = Some(end),
-            _ => {}
-        }
+/// Runs the requests of `removal`, one at a time.
+fn remove(client: &mut Client, removal: &mut Removal, trail: &mut Trail<'_>) -> io::Result<Outcome> {
+    // If the delete's outcome stays unknown, the user can search the history from this revision on.
+    match client.run(RequestOp::Query(Query::Keys(Vec::new())))? {
+        End::Done(Served::Done(done)) => trail.begin_after(done.revision)?,
+        End::Done(_) => return Ok(Outcome::Failed(End::NotDone(unexpected_reply()))),
+        end => return Ok(Outcome::Failed(end)),
     }
 
-    Ok(match failure {
-        Some(end) => Outcome::Failed(end),
-        None if keys.is_empty() && next_page.is_none() => Outcome::Complete,
-        None => Outcome::Interrupted,
-    })
+    let mut pipeline = SettlingPipeline::new(client);
+    while let Some(op) = removal.next_op() {
+        if trail.is_interrupted() {
+            return Ok(Outcome::Interrupted);
+        }
+
+        pipeline.submit(client, op, ());
+        let ended = pipeline.wait(client)?.expect("a request is open");
+        trail.add_if_unknown(&ended);
+        match ended.end {
+            End::Done(served) => {
+                if let Err(failure) = removal.receive(served) {
+                    trail.mark_incomplete();
+                    return Ok(Outcome::Failed(End::Unknown(failure)));
+                }
+            }
+            End::NotDone(Failure { cause: Cause::Code(code), .. }) if removal.on_refused(code) => {}
+            end => return Ok(Outcome::Failed(end)),
+        }
+    }
+    Ok(Outcome::Complete)
+}
+
+fn unexpected_reply() -> Failure {
+    Failure { cause: Cause::Protocol, tries: 1, detail: "unexpected reply".into(), reason: None }
 }
 
 fn count(client: &mut Client, range: Range) -> io::Result<Result<u64, End>> {

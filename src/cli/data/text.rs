@@ -97,7 +97,7 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
 
             let failed = answer.answers.iter().filter(|answer| matches!(answer, ActionAnswer::Failed(_))).count();
             if let Some((_, error)) = answer.rollback() {
-                print_error(&format!("a write failed: {error}; the transaction changed nothing"));
+                print_error(&format!("a command failed: {error}; the transaction changed nothing"));
             } else if failed > 0 && reply.shape == Shape::Plain {
                 print_error(&format!("{} failed; any others have taken effect", counted(failed as u64, "command")));
             }
@@ -114,6 +114,7 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             print_error("the write did not run, and never will");
             Vec::new()
         }
+        Answer::Deleted { keys } => format!("removed {keys} keys\n").into_bytes(),
         Answer::Program(_) | Answer::ReplyLost | Answer::Elements(_) => Vec::new(), // no data command asks for these
         Answer::Version(version) => format!("the cluster uses version {version} of the protocol\n").into_bytes(),
     }

@@ -3,6 +3,7 @@
 use super::mailbox::{Pending, Request};
 use super::{Client, Error, Snapshot};
 use crate::calls;
+use crate::outcome::{Cause, Failure};
 use crate::tasks::count::Count;
 use crate::tasks::level::{Child, Level};
 use crate::tasks::removal::Removal;
@@ -83,8 +84,8 @@ impl Client {
         Ok(count.into_count().expect("the task is complete").0)
     }
 
-    /// Deletes the keys of a range in transactions of 1,000 keys, and returns how many there were. After an error, or
-    /// if the future is dropped, the earlier transactions stay done.
+    /// Deletes the keys of a range, and returns how many there were. With [`Range::of_prefix`], that is one atomic write
+    /// of any size. Any other range takes transactions of 1,000 keys, of which the earlier ones stay done after an error.
     pub async fn del_range(&self, range: Range) -> Result<u64, Error> {
         let mut removal = Removal::new(range);
         self.run_task(&mut removal).await?;
@@ -95,7 +96,10 @@ impl Client {
     pub async fn run_task(&self, task: &mut impl Task) -> Result<(), Error> {
         while let Some(op) = task.next_op() {
             let is_write = op.write().is_some();
-            let served = self.call(op).await?;
+            let served = match self.call(op).await {
+                Err(Error::NotDone(Failure { cause: Cause::Code(code), .. })) if task.on_refused(code) => continue,
+                served => served?,
+            };
             task.receive(served).map_err(|failure| calls::task_error(failure, is_write))?;
         }
         Ok(())

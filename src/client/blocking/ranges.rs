@@ -2,6 +2,7 @@
 
 use super::{Client, Error};
 use crate::calls;
+use crate::outcome::{Cause, Failure};
 use crate::tasks::count::Count;
 use crate::tasks::level::{Child, Level};
 use crate::tasks::removal::Removal;
@@ -105,11 +106,11 @@ impl Client {
         Ok(keys)
     }
 
-    /// Deletes the keys of a range in transactions of 1,000 keys, and returns how many there were. The range does not
-    /// disappear at once, and keys that others create meanwhile may remain.
+    /// Deletes the keys of a range, and returns how many there were. With [`Range::of_prefix`], that is one atomic write
+    /// of any size. Any other range takes transactions of 1,000 keys, and keys that others create meanwhile may remain.
     ///
     /// # Errors
-    /// [`Error`] says whether the last transaction may have been done. Earlier ones were. To know their number, run a
+    /// [`Error`] says whether the last write may have been done. Earlier ones were. To know their number, run a
     /// [`Removal`] with [`Client::run_task`].
     pub fn del_range(&mut self, range: Range) -> Result<u64, Error> {
         let mut removal = Removal::new(range);
@@ -124,7 +125,10 @@ impl Client {
     pub fn run_task(&mut self, task: &mut impl Task) -> Result<(), Error> {
         while let Some(op) = task.next_op() {
             let is_write = op.write().is_some();
-            let served = self.call(op)?;
+            let served = match self.call(op) {
+                Err(Error::NotDone(Failure { cause: Cause::Code(code), .. })) if task.on_refused(code) => continue,
+                served => served?,
+            };
             task.receive(served).map_err(|failure| calls::task_error(failure, is_write))?;
         }
         Ok(())

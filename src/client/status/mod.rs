@@ -10,6 +10,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
+pub use rows::PrefixDeleteView;
 pub use rows::{
     Damage, FlushRevisions, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, TlsFailure,
 };
@@ -166,6 +167,8 @@ pub struct StatusView {
     pub flushes: Option<Vec<LastFlush>>,
     /// The recent flushes of each Redis database, from which `synod undo` tells their deletes from others.
     pub flush_revisions: Vec<FlushRevisions>,
+    /// The deletes of large prefixes that the history reaches, oldest first, from which `synod undo` finds all their keys.
+    pub prefix_deletes: Vec<PrefixDeleteView>,
     /// The node's current Unix time, from which reads of past revisions compute remaining TTLs.
     pub clock_unix_ms: Option<u64>,
     /// The duration of read leases. 0: they are off.

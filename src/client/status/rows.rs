@@ -1,5 +1,7 @@
 //! The rows of the lists in a status.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// Damage in a file, which the node has survived.
@@ -156,6 +158,36 @@ pub struct LastFlush {
     pub unix_ms: u64,
     /// The user who flushed. `None`: the cluster had no users.
     pub user: Option<String>,
+}
+
+/// The delete of a prefix with more than 1,024 keys. Only `revision` is filled if the user may not read the prefix, or if 64
+/// such deletes have followed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct PrefixDeleteView {
+    /// The last revision before the delete. `synod undo` takes the next one, which is the delete's own.
+    pub revision: u64,
+    /// The prefix, in base64.
+    pub prefix_base64: Option<String>,
+    /// The number of keys that it has deleted.
+    pub keys: Option<u64>,
+    /// The time of the delete.
+    pub unix_ms: Option<u64>,
+    /// The user who deleted. `None` also if the cluster had no users.
+    pub user: Option<String>,
+}
+
+impl PrefixDeleteView {
+    /// A row that shows only the revision before a delete.
+    pub fn bare(revision: u64) -> PrefixDeleteView {
+        PrefixDeleteView { revision, ..PrefixDeleteView::default() }
+    }
+
+    /// The decoded prefix.
+    pub fn prefix(&self) -> Option<Bytes> {
+        BASE64_STANDARD.decode(self.prefix_base64.as_ref()?).ok().map(Bytes::from)
+    }
 }
 
 /// When one database was flushed.

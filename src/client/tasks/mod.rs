@@ -16,7 +16,7 @@ pub mod sorted;
 
 use super::outcome::{Cause, Failure};
 use synod_proto::kv::{Answer, Done, Page};
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::wire::{Code, RequestOp, Served};
 
 #[cfg(test)]
 mod tests;
@@ -31,6 +31,12 @@ pub trait Task {
     /// # Errors
     /// The task cannot go on. A write in this answer may have taken effect.
     fn receive(&mut self, served: Served) -> Result<(), Failure>;
+
+    /// The cluster has refused the last operation with `code`, so that was not done. Returns whether the task goes on
+    /// in another way.
+    fn on_refused(&mut self, _code: Code) -> bool {
+        false
+    }
 }
 
 /// A scan, count or level as of a recent revision. All its pages have that revision, so it needs no corrections.

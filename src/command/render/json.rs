@@ -167,6 +167,9 @@ fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
             object.insert("answers".into(), answer.answers.iter().map(action_json).collect());
         }
         Answer::Page(page) => put_page(object, page, |entry| entry_json(entry, true)),
+        Answer::Deleted { keys } => {
+            object.insert("count".into(), (*keys).into());
+        }
         Answer::Never | Answer::ReplyLost => {}
         Answer::Program(reply) => put_bytes(object, "reply", reply),
         Answer::Elements(page) => {

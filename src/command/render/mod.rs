@@ -166,6 +166,7 @@ fn answer_lines(answer: &Answer) -> Vec<String> {
         Answer::Page(page) => page_lines(page, |entry| value_field(&entry.value.value)),
         Answer::Never => vec!["never".into()],
         Answer::Program(reply) => vec![format!("reply {}", quote(reply))],
+        Answer::Deleted { keys } => vec![format!("count {keys}")],
         Answer::ReplyLost => vec!["reply lost".into()],
         Answer::Elements(page) => vec![format!("elements {}", page.elements.len())],
         Answer::Version(version) => vec![format!("protocol {version}")],

@@ -203,6 +203,7 @@ impl Digest {
             Answer::Never => 22,
             Answer::Version(_) => 23,
             Answer::Program(_) => 24,
+            Answer::Deleted { .. } => 28,
             Answer::ReplyLost => 25,
             Answer::Elements(_) => 26, // only reads have this answer
         });
@@ -212,6 +213,9 @@ impl Digest {
         if let Some(Versioned { created, version, .. }) = done.answer.carried() {
             self.word(*created);
             self.word(*version);
+        }
+        if let Answer::Deleted { keys } = done.answer {
+            self.word(keys);
         }
         if let Answer::Txn(answer) = &done.answer {
             self.txn_answer(answer);
@@ -362,6 +366,10 @@ impl Digest {
             Op::Txn(txn) => {
                 self.word(6);
                 self.txn(txn);
+            }
+            Op::DelPrefix { prefix } => {
+                self.word(12);
+                self.bytes(prefix.as_ref());
             }
             Op::Settle | Op::Release => self.word(7),
             Op::Load(load) => {

@@ -275,6 +275,7 @@ pub fn with_previous(mut op: Op) -> Op {
         | Op::Txn(_)
         | Op::Settle
         | Op::Release
+        | Op::DelPrefix { .. }
         | Op::Program(_)
         | Op::Effects(_)
         | Op::Load(_)

@@ -193,6 +193,14 @@ fn date_of(content: &EntryContent<&[u8]>) -> u64 {
 
 /// What was in force when an entry was made. The snapshot format of an older version could not hold its data.
 fn implied_capability(stamp: Stamp, content: &EntryContent<&[u8]>) -> Capability {
+    let needs_prefix_deletes = |op: &Op<&[u8]>| match op {
+        Op::Effects(effects) => effects.iter().any(|effect| matches!(effect, Effect::FlushRecord { .. })),
+        _ => matches!(op, Op::DelPrefix { .. }),
+    };
+    if content.commands().iter().any(|command| needs_prefix_deletes(&command.op)) {
+        return Capability::PrefixDeletes;
+    }
+
     let is_flush = |effect| matches!(effect, Effect::Flush { .. });
     let mut ops = content.commands().iter().map(|command| &command.op);
     if ops.any(|op| matches!(op, Op::Effects(effects) if effects.iter().any(is_flush))) {

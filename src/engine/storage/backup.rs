@@ -28,9 +28,8 @@ use super::snapshot::{Header, SnapshotReader, SnapshotWriter, TRAILER_BYTES, pub
 use crate::kv::digest::Digest;
 use crate::kv::item::{ItemRef, Summary};
 use crate::kv::snapshot::Checker;
-use crate::kv::{REVISION_GAP, databases};
+use crate::kv::{FlushedVersions, REVISION_GAP};
 use crc32fast::Hasher;
-use std::collections::BTreeMap;
 use std::io::IoSlice;
 use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::COUNT_MAX;
@@ -104,8 +103,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
 /// Counts the flushed keys among the items of a snapshot.
 #[derive(Default)]
 struct FlushedKeys {
-    /// The revision before the last flush of each database.
-    revisions: BTreeMap<u8, u64>,
+    versions: FlushedVersions,
     /// Whether the last key is flushed.
     is_in_flushed_key: bool,
     keys: u64,
@@ -115,7 +113,7 @@ struct FlushedKeys {
 impl FlushedKeys {
     fn add(&mut self, item: ItemRef<'_>) {
         match item {
-            ItemRef::Flush(flush) => _ = self.revisions.insert(flush.db, flush.revision),
+            ItemRef::Flush(_) | ItemRef::PrefixDelete(_) => self.versions.add(item),
             ItemRef::Key { key, value, .. } => self.add_key(key, value.version, value.value.len()),
             ItemRef::Collection { key, head } => self.add_key(key, head.version, 0),
             ItemRef::Element { subkey, value } if self.is_in_flushed_key => {
@@ -126,8 +124,7 @@ impl FlushedKeys {
     }
 
     fn add_key(&mut self, key: &[u8], version: u64, value_bytes: usize) {
-        let flushed_upto = databases::owner(key).and_then(|db| self.revisions.get(&db));
-        self.is_in_flushed_key = flushed_upto.is_some_and(|revision| version <= *revision);
+        self.is_in_flushed_key = self.versions.has(key, version);
         if self.is_in_flushed_key {
             self.keys += 1;
             self.bytes += (key.len() + value_bytes) as u64;

@@ -228,6 +228,11 @@ pub enum Op<B = Bytes> {
     Effects(Effects<B>),
     /// Version 3: adds elements to a collection.
     Load(Box<Load<B>>),
+    /// Version 9: removes all keys that begin with `prefix`, at one point and with one revision.
+    DelPrefix {
+        /// 0..=[`KEY_BYTES_MAX`] bytes. All keys begin with the empty prefix.
+        prefix: B,
+    },
     /// Version 2: frees the client's cached replies below its low mark. It is applied as a settle that comes too late, so it
     /// caches no reply, uses no number and creates no record. Nodes send one for their local clients.
     Release,
@@ -311,6 +316,11 @@ pub enum Answer {
     ReplyLost,
     /// Elements of a collection.
     Elements(Box<ElementPage>),
+    /// The answer of [`Op::DelPrefix`].
+    Deleted {
+        /// The number of keys that had the prefix. If it is 0, the delete has taken no revision.
+        keys: u64,
+    },
 }
 
 /// Why a command was refused when it was applied. The command had no effect. The refusal is not cached, so it describes
@@ -322,7 +332,7 @@ pub enum Refusal {
     SessionExpired,
     /// The number is below the session's low mark: its reply is no longer cached, and it never runs again.
     NumberForgotten,
-    /// The command would exceed a limit of the session.
+    /// The command would exceed a limit of the session, or too many large prefix deletes are unfinished.
     Busy,
     /// The client has used the number for another write.
     NumberReused,
@@ -415,6 +425,7 @@ impl Answer {
             | Answer::Version(_)
             | Answer::Program(_)
             | Answer::ReplyLost
+            | Answer::Deleted { .. }
             | Answer::Elements(_) => None,
         }
     }

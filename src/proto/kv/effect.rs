@@ -67,6 +67,8 @@ pub enum Effect<'a> {
     SetKind { key: &'a [u8], kind: u8 },
     /// Makes all keys of the databases whose bits are set absent, after the program's other effects (version 8).
     Flush { databases: u16 },
+    /// Records that the program's other effects flush these databases, key by key (version 9).
+    FlushRecord { databases: u16 },
 }
 
 /// What a program did. `B`: as in [`Command`](super::Command).
@@ -122,7 +124,11 @@ impl<'a> Effect<'a> {
             | Effect::SetKind { key, .. }
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
-            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => None,
+            Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. }
+            | Effect::Flush { .. }
+            | Effect::FlushRecord { .. } => None,
         }
     }
 
@@ -139,6 +145,7 @@ impl<'a> Effect<'a> {
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
             | Effect::Event { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Flush { .. } => false,
         }
     }
@@ -169,6 +176,7 @@ impl<'a> Effect<'a> {
             | Effect::Create { .. }
             | Effect::SetKind { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Cut { .. } => Ok(()),
         }
     }

@@ -1,23 +1,29 @@
-//! Reading the answer of a transaction in which a write of a key has failed. Every port and client reports that as an error.
+//! Reading the answer of a transaction that an action has failed. Every port and client reports that as an error.
 //!
-//! An answer alone does not tell a failed write from a failed `get` or renewal, which is harmless. So the sender notes the
-//! [`KeyWrites`] of its transaction before it gives that away.
+//! An answer alone does not name the action, and does not tell whether its failure is [tolerated](tolerates_failures). So the
+//! sender notes the [`KeyWrites`] of its transaction before it gives that away.
 
-use super::txn::{Action, ActionAnswer, ActionError, Txn, TxnAnswer};
+use super::txn::{Action, ActionAnswer, ActionError, Txn, TxnAnswer, tolerates_failures};
 use bytes::Bytes;
 use std::fmt;
 
-/// The name and key of each action of a branch; `None`: the action writes no key.
-type Branch = Vec<Option<(&'static str, Bytes)>>;
-
-/// The actions of a transaction that write a key.
+/// The actions of a transaction that can make it fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyWrites {
-    then: Branch,
-    otherwise: Branch,
+    then: Vec<Option<Noted>>,
+    otherwise: Vec<Option<Noted>>,
 }
 
-/// The write of a key that has made its transaction fail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Noted {
+    name: &'static str,
+    key: Bytes,
+    /// Whether the transaction has failed with it only if the answer shows a rollback. A cluster of version 8 goes on after
+    /// a failed `get` or action on a lease.
+    needs_rollback: bool,
+}
+
+/// The action that has made its transaction fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedWrite {
     /// Whether the conditions held, which says in which branch the action is.
@@ -26,28 +32,43 @@ pub struct FailedWrite {
     pub index: usize,
     /// See [`Action::name`].
     pub name: &'static str,
-    /// The key that it did not write.
+    /// Its key, or the id of its lease.
     pub key: Bytes,
     /// Why it has failed.
     pub error: ActionError,
 }
 
 impl KeyWrites {
-    /// Notes the writes of `txn`.
+    /// Notes the actions of `txn`.
     pub fn of(txn: &Txn) -> KeyWrites {
-        let write = |action: &Action| action.writes_key().then(|| (action.name(), action.key().clone()));
-        KeyWrites { then: txn.then.iter().map(write).collect(), otherwise: txn.otherwise.iter().map(write).collect() }
+        KeyWrites { then: note(&txn.then), otherwise: note(&txn.otherwise) }
     }
 
-    /// The first write that has failed, by the `answers` of the branch that ran; `None`: all writes were done.
+    /// The action that has made the transaction fail, by the `answers` of the branch that ran; `None`: it has not failed.
     pub fn first_failed(&self, held: bool, answers: &[ActionAnswer]) -> Option<FailedWrite> {
         let branch = if held { &self.then } else { &self.otherwise };
-        branch.iter().zip(answers).enumerate().find_map(|(index, (write, answer))| {
+        branch.iter().zip(answers).enumerate().find_map(|(index, (noted, answer))| {
             let error = answer.own_error()?;
-            let (name, key) = write.clone()?;
-            Some(FailedWrite { held, index, name, key, error })
+            let Noted { name, key, needs_rollback } = noted.clone()?;
+            let has_failed = !needs_rollback || answers.contains(&ActionAnswer::Failed(ActionError::RolledBack));
+            has_failed.then_some(FailedWrite { held, index, name, key, error })
         })
     }
+}
+
+/// Each action of a branch; `None`: it cannot fail, or its failure is tolerated.
+fn note(branch: &[Action]) -> Vec<Option<Noted>> {
+    let is_tolerant = tolerates_failures(branch);
+    let has_others_to_undo = branch.len() > 1 && !branch.iter().all(|action| matches!(action, Action::Get { .. }));
+
+    let noted = |action: &Action| {
+        if !action.can_fail() || (is_tolerant && !action.writes_key()) {
+            return None;
+        }
+        let needs_rollback = has_others_to_undo && !action.writes_key();
+        Some(Noted { name: action.name(), key: action.key().clone(), needs_rollback })
+    };
+    branch.iter().map(noted).collect()
 }
 
 impl FailedWrite {
@@ -65,7 +86,7 @@ impl fmt::Display for FailedWrite {
 }
 
 impl TxnAnswer {
-    /// If several actions were rolled back: the place of the write that has failed, and its error.
+    /// If several actions were rolled back: the place of the one that has failed, and its error.
     pub fn rollback(&self) -> Option<(usize, ActionError)> {
         if !self.answers.contains(&ActionAnswer::Failed(ActionError::RolledBack)) {
             return None;
@@ -113,8 +134,24 @@ mod tests {
     }
 
     #[test]
-    fn failed_read_or_renewal_is_no_failed_write() {
+    fn failed_renewal_or_read_counts_only_if_it_was_rolled_back() {
+        let failed = message(true, &[Failed(NoLease), Failed(RolledBack), Failed(RolledBack)]);
+        assert!(failed.unwrap().starts_with("then[0] (keep_alive \"l\") failed"));
         assert_eq!(message(true, &[Failed(NoLease), Done, Number(1)]), None);
         assert_eq!(message(false, &[Failed(TooLarge), Done]), None);
+    }
+
+    #[test]
+    fn branch_with_nothing_to_roll_back_fails_unless_it_is_tolerant() {
+        let fails = |then: &[Action]| {
+            let answers = vec![Failed(NoLease); then.len()];
+            KeyWrites::of(&Txn::default().then(then.to_vec())).first_failed(true, &answers).is_some()
+        };
+
+        assert!(fails(&[Action::grant("l", std::time::Duration::from_secs(1))]));
+        assert!(fails(&[Action::get("a"), Action::get("b")]));
+        assert!(!fails(&[Action::keep_alive("l")]));
+        assert!(!fails(&[Action::revoke("l"), Action::revoke("m")]));
+        assert!(!fails(&[Action::get("lock/a"), Action::get("lock/b")]));
     }
 }

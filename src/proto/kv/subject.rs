@@ -42,6 +42,8 @@ pub enum Subject<'a, B> {
         /// The subkeys and values that it may store.
         elements: &'a [(B, B)],
     },
+    /// All keys that begin with this prefix, which it removes. The answer contains no value.
+    Prefix(&'a B),
     /// The keys and leases that its conditions and actions name.
     Txn(&'a Txn<B>),
     /// Keys that are known only once the leader has run this program.
@@ -87,6 +89,7 @@ impl<B> Op<B> {
                 has_field_ttls: false,
                 elements: &load.elements,
             },
+            Op::DelPrefix { prefix } => Subject::Prefix(prefix),
             Op::Txn(txn) => Subject::Txn(txn),
             Op::Program(program) => Subject::Program(program),
             Op::Effects(effects) => Subject::Effects(effects),
@@ -100,6 +103,7 @@ impl<B> Op<B> {
             Op::Close => "close",
             Op::Put { .. } => "put",
             Op::Del { .. } => "del",
+            Op::DelPrefix { .. } => "del_prefix",
             Op::Cas { .. } => "cas",
             Op::Txn(_) => "txn",
             Op::Settle | Op::Release => "settle",
@@ -116,7 +120,11 @@ impl<B> Op<B> {
             Subject::Key { value, .. } => value.is_some(),
             Subject::Collection { .. } => true,
             Subject::Txn(txn) => txn.adds_data(),
-            Subject::Session { .. } | Subject::Replies | Subject::Program(_) | Subject::Effects(_) => false,
+            Subject::Session { .. }
+            | Subject::Replies
+            | Subject::Prefix(_)
+            | Subject::Program(_)
+            | Subject::Effects(_) => false,
         }
     }
 
@@ -125,12 +133,16 @@ impl<B> Op<B> {
         match self.describe() {
             Subject::Key { key, .. } | Subject::Collection { key, .. } => Some(key),
             Subject::Txn(txn) => txn.then.first().map(Action::key),
-            Subject::Session { .. } | Subject::Replies | Subject::Program(_) | Subject::Effects(_) => None,
+            Subject::Session { .. }
+            | Subject::Replies
+            | Subject::Prefix(_)
+            | Subject::Program(_)
+            | Subject::Effects(_) => None,
         }
     }
 
-    /// Every key that the operation tests, reads or writes. A key may occur more than once. The keys of a program are
-    /// not included.
+    /// Every key that the operation tests, reads or writes. A key may occur more than once. The keys of a program or
+    /// a prefix are not included.
     pub fn keys(&self) -> impl Iterator<Item = &B> {
         let (single, txn) = match self {
             Op::Txn(txn) => (None, Some(txn)),

@@ -1,11 +1,11 @@
 //! Transactions: conditions on keys, and actions that run together if the conditions hold.
 //!
-//! A transaction is one command, with one revision. Its actions run in order, and each sees the ones before it. If a
-//! write of a key fails, the transaction changes nothing ([`FailedWrite`](super::FailedWrite)). A `get` or an action on a lease
-//! that fails only returns an error of its own.
+//! A transaction is one command, with one revision. Its actions run in order, and each sees the ones before it. If one
+//! fails, the transaction changes nothing ([`FailedWrite`](super::FailedWrite)). The exceptions are in [`tolerates_failures`].
 //!
 //! Not here: what an action does to the map (`synod_engine::kv::store::txn`).
 
+use super::lock;
 use super::value::{VALUE_BYTES_MAX, Versioned};
 use crate::versions::Capability;
 use bytes::Bytes;
@@ -229,7 +229,7 @@ pub enum ActionError {
     LeaseFull,
     /// Version 8: the action would detach the key of a lock from its lease.
     HeldLock,
-    /// Version 8: another action of the transaction, which writes a key, has failed.
+    /// Version 8: another action of the transaction has failed.
     RolledBack,
 }
 
@@ -390,12 +390,17 @@ impl<B> Action<B> {
         }
     }
 
-    /// Whether it writes a key, so that its failure rolls its transaction back.
+    /// Whether it writes a key.
     pub fn writes_key(&self) -> bool {
         match self.describe().operation {
             Operation::WriteValue(_) | Operation::ChangeKey => true,
             Operation::ReadKey | Operation::CreateLease | Operation::ChangeLease => false,
         }
+    }
+
+    /// Whether its answer may be an error of its own.
+    pub fn can_fail(&self) -> bool {
+        !matches!(self, Action::Put { .. } | Action::Del { .. })
     }
 
     /// The id of the lease that it names, if any.
@@ -421,6 +426,16 @@ impl<B> Action<B> {
             Operation::ReadKey | Operation::ChangeLease => false,
         }
     }
+}
+
+/// Whether a `get` or an action on a lease may fail in this branch without failing the others. A write of a key never may.
+///
+/// Libraries renew or revoke many unrelated leases in one branch. A lock's own transactions expect its leases to be gone, or
+/// to be left from an earlier attempt.
+pub fn tolerates_failures<B: AsRef<[u8]>>(branch: &[Action<B>]) -> bool {
+    branch.iter().all(|action| matches!(action, Action::KeepAlive { .. }))
+        || branch.iter().all(|action| matches!(action, Action::Revoke { .. }))
+        || branch.iter().all(|action| lock::is_of_lock(action.key().as_ref()))
 }
 
 impl Comparison {

@@ -46,7 +46,7 @@ impl RequestOp {
                 let tests_large_value = tests.any(|test| matches!(test, Test::Value(value) if is_large(value)));
                 tests_large_value || txn.actions().any(|action| action.value().is_some_and(is_large))
             }
-            Subject::Session { .. } | Subject::Replies | Subject::Effects(_) => false,
+            Subject::Session { .. } | Subject::Replies | Subject::Prefix(_) | Subject::Effects(_) => false,
         }
     }
 

@@ -4,7 +4,7 @@
 //! request needs the latest of the three. A node proposes a write only if the version in force has that capability, and
 //! sends a request only to a node that has it.
 //!
-//! Every cluster that serves has all of today's requests. The rows for writes remain for the stage: the playground runs version 2,
+//! Every cluster that serves has all requests up to version 8. Their rows remain for the stage: the playground runs version 2,
 //! and scripts write the logs of old releases. A write must not put into such a log what its format cannot hold.
 
 use super::request::{Request, RequestOp};
@@ -46,6 +46,7 @@ impl RequestOp {
 fn of_write(op: &Op) -> Capability {
     match op.describe() {
         Subject::Session { .. } | Subject::Replies | Subject::Key { .. } => Capability::Basics,
+        Subject::Prefix(_) => Capability::PrefixDeletes,
         Subject::Txn(txn) => txn.needs(),
         Subject::Collection { elements, .. } if elements_bytes(elements) > ELEMENTS_BYTES_MAX => {
             Capability::IndexedLoads

@@ -19,6 +19,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 use synod_engine::program::STEP_NANOS_MAX;
 use synod_proto::kv::Effect;
+use synod_proto::versions::Capability;
 
 /// Keys that SCAN looks at without COUNT.
 const SCAN_COUNT: u32 = 10;
@@ -218,12 +219,17 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
         user.may_write(database::prefix(databases.start))?;
     }
 
+    let bits = databases.clone().map(|db| 1 << db).sum();
     if cx.is_alone {
-        cx.emit(Effect::Flush { databases: databases.map(|db| 1 << db).sum() })?;
+        cx.emit(Effect::Flush { databases: bits })?;
         return crate::tracking::announce_flush(cx);
     }
 
-    // That effect applies after all others, but the later commands of a transaction or script must see the flush.
+    // That effect applies after all others, but the later commands of a transaction or script must see the flush. So it
+    // removes each key. Nodes of version 8 know no record for that.
+    if cx.has(Capability::PrefixDeletes) {
+        cx.emit(Effect::FlushRecord { databases: bits })?;
+    }
     for db in databases {
         let mut from = Vec::new();
         while let names @ [_, ..] = &chunk(cx, db, b"", &mut from, CHUNK_KEYS)?[..] {

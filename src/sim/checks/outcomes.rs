@@ -48,6 +48,7 @@ pub(crate) fn name_of(op: &Op) -> Option<Bytes> {
             _ => None,
         },
         Op::Del { .. }
+        | Op::DelPrefix { .. }
         | Op::Open
         | Op::Close
         | Op::Settle

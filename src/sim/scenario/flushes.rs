@@ -1,21 +1,25 @@
-//! A search for flushes that are not atomic, or whose removal does not end.
+//! A search for flushes, prefix deletes and large writes that are not atomic, or whose removal does not end.
 //!
-//! Each round fills some databases with more keys than one entry removes, and flushes them. A fault or a second flush then
-//! meets the unfinished removal, while clients use the flushed keys. Nobody reads their replies here, because the checker
+//! Each round fills some databases with more keys than one entry removes, and flushes them or deletes a prefix. A fault or
+//! further deletes then meet the unfinished removal, while clients use the flushed keys. Nobody reads their replies here, because the checker
 //! compares every answer with its plain store.
 
 use super::{Scenario, Socket};
 use crate::report::Violation;
 use fastrand::Rng;
+use std::ops::Range;
 use std::time::Duration;
 use synod_engine::kv::State;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
 
-const ROUNDS: usize = 2;
-/// The keys of database 0, which take sixteen entries to remove. Database 1 gets an eighth of that.
+const ROUNDS: [Removal; 2] = [Removal::Flush, Removal::Prefix];
+/// The keys of database 0, which a flush takes sixteen entries to remove. Databases 1 and 2 get fewer.
 const KEYS: usize = 8_000;
-const KEYS_PER_COMMAND: usize = 500;
+/// More than one revision holds.
+const KEYS_PER_COMMAND: usize = 1_600;
+/// Three values of this size need two revisions.
+const LARGE_VALUE_BYTES: usize = 700_000;
 const MS: Duration = Duration::from_millis(1);
 /// Within this time, a healthy cluster has elected a leader and has done what it was asked. It is shorter than the interval
 /// of an idle leader's no-ops, which would remove flushed keys too.
@@ -30,10 +34,27 @@ pub struct Reached {
     pub leaders: u64,
     /// Flushed keys that a write has used.
     pub writes: u64,
+    /// Large deletes of a prefix that had flushed keys.
+    pub large_deletes: u64,
+    /// Small prefix deletes.
+    pub small_deletes: u64,
+    /// Flushes within a transaction.
+    pub inner_flushes: u64,
+    /// Writes of several revisions.
+    pub large_writes: u64,
     /// Nodes that have lost power.
     pub crashes: u64,
     /// Snapshots from which a node has started.
     pub snapshots: u64,
+    /// Those of them with an unfinished prefix delete.
+    pub snapshots_with_deletes: u64,
+}
+
+/// What makes the keys of a round absent.
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    Flush,
+    Prefix,
 }
 
 /// What meets a removal.
@@ -41,7 +62,8 @@ pub struct Reached {
 enum Disturbance {
     /// Not even a request follows the flush.
     Silence,
-    SecondFlush,
+    /// Further flushes and prefix deletes overlap it.
+    Overlaps,
     LeaderDies,
     LeaderIsCutOff,
     PowerFails,
@@ -53,7 +75,7 @@ enum Disturbance {
 
 const DISTURBANCES: [Disturbance; 7] = [
     Disturbance::Silence,
-    Disturbance::SecondFlush,
+    Disturbance::Overlaps,
     Disturbance::LeaderDies,
     Disturbance::LeaderIsCutOff,
     Disturbance::PowerFails,
@@ -82,14 +104,23 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     let mut run = Run { scenario, rng: Rng::with_seed(seed), reached: Reached::default() };
 
     // Consecutive seeds take the disturbances in turn, so that a few of them cover all.
-    for round in 0..ROUNDS {
+    for (round, removal) in ROUNDS.into_iter().enumerate() {
         run.fill()?;
-        run.flush_and_disturb(DISTURBANCES[(seed as usize * ROUNDS + round) % DISTURBANCES.len()]);
+        run.remove_and_disturb(removal, DISTURBANCES[(seed as usize * ROUNDS.len() + round) % DISTURBANCES.len()]);
         run.await_removal()?;
     }
 
     let met = run.scenario.world.cluster.shared.checks.borrow().meetings_with_flushed_keys();
-    Ok(Reached { flushes: met.flushes, leaders: met.leaders, writes: met.writes, ..run.reached })
+    Ok(Reached {
+        flushes: met.flushes,
+        leaders: met.leaders,
+        writes: met.writes,
+        large_deletes: met.large_deletes,
+        small_deletes: met.small_deletes,
+        inner_flushes: met.inner_flushes,
+        large_writes: met.large_writes,
+        ..run.reached
+    })
 }
 
 impl Run {
@@ -110,14 +141,17 @@ impl Run {
         };
         self.scenario.run_for(100 * MS);
 
-        // The plain store knows no program of several revisions. So each has a connection of its own, and joins no other.
         let mut sockets = Vec::new();
-        for (db, keys) in [(0, KEYS), (1, KEYS / 8), (2, KEYS_PER_COMMAND)] {
+        for (db, keys) in [(0, KEYS), (1, KEYS_PER_COMMAND), (2, 500)] {
             self.send(leader, Port::Redis, &format!("SELECT {db}\nRPUSH list a b\nSET ttl 1 PX 100000"));
             for first in (0..keys).step_by(KEYS_PER_COMMAND) {
-                let pairs = String::from_iter((first..first + KEYS_PER_COMMAND).map(|key| format!(" k{key} 1")));
-                sockets.push(self.send(leader, Port::Redis, &format!("SELECT {db}\nMSET{pairs}\nQUIT")));
+                let write = set_all(first..keys.min(first + KEYS_PER_COMMAND));
+                sockets.push(self.send(leader, Port::Redis, &format!("SELECT {db}\n{write}\nQUIT")));
             }
+        }
+        if self.rng.u8(..4) == 0 {
+            let writes = String::from_iter((0..3).map(|key| format!("SETRANGE k{key} {LARGE_VALUE_BYTES} x\n")));
+            sockets.push(self.send(leader, Port::Redis, &format!("SELECT 3\nMULTI\n{writes}EXEC\nQUIT")));
         }
         self.scenario.run_until(PATIENCE, |scenario| !sockets.iter().any(|socket| scenario.is_open(*socket)));
 
@@ -136,11 +170,14 @@ impl Run {
         Ok(())
     }
 
-    fn flush_and_disturb(&mut self, disturbance: Disturbance) {
+    fn remove_and_disturb(&mut self, removal: Removal, disturbance: Disturbance) {
         let Some(leader) = self.scenario.leader() else { return };
         let flush = if self.rng.bool() { "FLUSHALL" } else { "FLUSHDB" };
         let node = self.any_node();
-        self.send(node, Port::Redis, flush);
+        match removal {
+            Removal::Flush => self.send(node, Port::Redis, flush),
+            Removal::Prefix => self.send(node, Port::Debug, "del --prefix k --yes"),
+        };
 
         let is_silent = matches!(disturbance, Disturbance::Silence);
         for _ in 0..100 {
@@ -153,10 +190,7 @@ impl Run {
 
         match disturbance {
             Disturbance::Silence => return,
-            Disturbance::SecondFlush => {
-                self.send(leader, Port::Redis, "SET k7999 new\nSET a new");
-                self.send(leader, Port::Redis, flush);
-            }
+            Disturbance::Overlaps => self.overlap(leader, flush),
             Disturbance::LeaderDies => self.scenario.kill(leader),
             Disturbance::LeaderIsCutOff => self.scenario.isolate(leader),
             Disturbance::PowerFails => self.cut_power_of_all(),
@@ -183,6 +217,26 @@ impl Run {
         }
     }
 
+    /// Writes keys among the flushed ones, and deletes them again in several ways. `k7` has a few more keys than one revision.
+    fn overlap(&mut self, leader: NodeId, flush: &str) {
+        let writes = [set_all(7_000..8_000), set_all(700..800), "SET a new".into()];
+        self.send(leader, Port::Redis, &writes.join("\n"));
+        self.send(leader, Port::Redis, &set_all(4_000..5_200));
+
+        let mut deletes = [
+            (Port::Debug, "del --prefix k7 --yes"),
+            (Port::Debug, "del --prefix k --yes"),
+            (Port::Debug, "del --prefix __db --yes"),
+            (Port::Redis, "SELECT 1\nMULTI\nFLUSHDB\nSET k1 again\nEXEC"),
+            (Port::Redis, flush),
+        ];
+        self.rng.shuffle(&mut deletes);
+        for (port, lines) in deletes {
+            self.send(leader, port, lines);
+            self.use_keys(1, MS / 2);
+        }
+    }
+
     fn cut_power_of_all(&mut self) {
         for node in self.scenario.ids() {
             self.reached.crashes += u64::from(is_removing(&self.scenario, node));
@@ -203,7 +257,9 @@ impl Run {
         // A node that had replayed the flush instead would know the changes after it.
         let state = state_of(&self.scenario, node).filter(|state| state.has_flushed_keys());
         let is_loaded = state.is_some_and(|state| state.changes_after(state.revision() - 1).is_none());
+        let has_delete = state.is_some_and(|state| state.prefix_deletes().next().is_some());
         self.reached.snapshots += u64::from(is_loaded);
+        self.reached.snapshots_with_deletes += u64::from(is_loaded && has_delete);
     }
 
     /// Sends this many requests about the flushed keys, each to any node, and lets `pause` pass.
@@ -224,7 +280,7 @@ impl Run {
     fn redis_request(&mut self) -> String {
         let db = [0, 0, 0, 1, 2][self.rng.usize(..5)];
         let [key, other] = [(); 2].map(|()| format!("k{}", self.rng.usize(..KEYS)));
-        let lines = match self.rng.u8(..9) {
+        let lines = match self.rng.u8(..11) {
             0 => format!("GET {key}"),
             1 => format!("INCR {key}"),
             2 => format!("SET {key} new NX GET"),
@@ -233,6 +289,11 @@ impl Run {
             5 => format!("WATCH {key}\nMULTI\nINCR watched\nEXEC"),
             6 => format!("MULTI\nINCR {key}\nDBSIZE\nPERSIST ttl\nEXEC"),
             7 => format!("MULTI\nINCR {key}\nKEYS k99*\nEXISTS {other} leased short\nEXEC"),
+            8 if self.rng.u8(..4) == 0 => {
+                let first = self.rng.usize(..KEYS);
+                set_all(first..first + 1_100)
+            }
+            9 if db != 0 => format!("MULTI\nINCR {key}\nFLUSHDB\nINCR {other}\nEXEC"),
             _ => "KEYS k98*".into(),
         };
         format!("SELECT {db}\n{lines}")
@@ -241,7 +302,7 @@ impl Run {
     fn native_request(&mut self) -> String {
         let key = format!("k{}", self.rng.usize(..KEYS));
         let value = self.rng.u64(..);
-        match self.rng.u8(..10) {
+        match self.rng.u8(..12) {
             0 => format!("put {key} {value} --if-absent"),
             1 => format!("incr {key}"),
             2 => format!("del {key}"),
@@ -251,6 +312,8 @@ impl Run {
             6 => "list --count".into(),
             7 => "lease keys lasting".into(),
             8 => "lease list".into(),
+            9 => format!("del --prefix k{} --yes", self.rng.usize(..100)),
+            10 => format!("del --prefix __db{}__:k --yes", self.rng.usize(1..3)),
             _ => "lease revoke lasting".into(),
         }
     }
@@ -273,6 +336,11 @@ impl Run {
         }
         Ok(())
     }
+}
+
+/// The command that sets the keys with these numbers.
+fn set_all(numbers: Range<usize>) -> String {
+    format!("MSET{}", String::from_iter(numbers.map(|number| format!(" k{number} 1"))))
 }
 
 fn state_of(scenario: &Scenario, node: NodeId) -> Option<&State> {

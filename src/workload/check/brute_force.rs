@@ -70,6 +70,6 @@ fn run(op: &Operation, current: &Value) -> Option<Value> {
             let after = if hit { &op.argument[1] } else { current };
             possible.then(|| after.clone())
         }
-        Function::Txn | Function::Range | Function::Watch => unreachable!("only on one key"),
+        Function::Txn | Function::DeletePrefix | Function::Range | Function::Watch => unreachable!("only on one key"),
     }
 }

@@ -222,7 +222,7 @@ fn to_jepsen(event: &Event, time: Option<u64>, index: u64, arguments: &mut BTree
         Function::Get => "read",
         Function::Put | Function::Delete => "write",
         Function::Cas => "cas",
-        Function::Txn | Function::Range | Function::Watch => event.function.name(),
+        Function::Txn | Function::DeletePrefix | Function::Range | Function::Watch => event.function.name(),
     };
     // The result that `restore_reply` assumes if there is no `result` field.
     let read_back = match event.function {

@@ -179,7 +179,7 @@ fn meaning(operation: &Operation, origin: usize, values: &mut Values) -> Option<
             }
         }
         // Only the replay checks these ([`super::replay`]).
-        Function::Txn | Function::Range | Function::Watch => return None,
+        Function::Txn | Function::DeletePrefix | Function::Range | Function::Watch => return None,
     };
     Some(op)
 }

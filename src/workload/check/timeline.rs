@@ -172,7 +172,7 @@ fn describe(operation: &Operation) -> String {
             Some([expected, new]) => format!("cas {} to {}", short_value(expected), short_value(new)),
             _ => format!("cas {}", short_value(argument)),
         },
-        Function::Txn | Function::Range | Function::Watch => {
+        Function::Txn | Function::DeletePrefix | Function::Range | Function::Watch => {
             format!("{} {}", operation.function.name(), short_value(argument))
         }
     };

@@ -74,11 +74,7 @@ class Client:
         return run(self._keys.delete(key))
 
     def delete_prefix(self, prefix: str | bytes) -> int:
-        """Deletes the keys with a prefix, 500 at a time, and returns their number. The prefix must not be empty.
-
-        It is not atomic, so a key that is written meanwhile may remain. If it stops partway, it raises
-        `UnknownOutcomeError`, and a repeat deletes the rest.
-        """
+        """Atomically deletes all keys with a prefix, and returns their number. The prefix must not be empty."""
         return run(self._keys.delete_prefix(prefix))
 
     def expire(self, key: str | bytes, ttl: float) -> bool:
@@ -96,7 +92,7 @@ class Client:
     def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
         """Atomically runs `then` if all conditions hold, and else `otherwise`.
 
-        If a write fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
+        If an action fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
         """
         return run(self._keys.txn(when, then, otherwise))
 

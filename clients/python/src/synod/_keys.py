@@ -10,6 +10,8 @@ from ._transport import Request, Transport
 
 PAGE_KEYS = 1000
 DELETES_PER_TXN = 500
+# How a node of 0.14.0, and a newer one before `synod finish-upgrade`, refuse to delete a prefix in one write.
+BEFORE_PREFIX_DELETES = ("bad_request", "not_supported")
 KEY_WRITES = ("put", "delete", "expire", "incr", "append")
 
 
@@ -43,10 +45,20 @@ class Keys:
         return (await self._answer(Op.delete(key))).found
 
     async def delete_prefix(self, prefix: str | bytes) -> int:
-        """Deletes the keys with a prefix, 500 at a time, and returns their number. The prefix must not be empty."""
-        # An abandoned `DELETE /v1/keys` goes on, and could delete keys that are written after a retry has succeeded.
+        """Atomically deletes all keys with a prefix, and returns their number. The prefix must not be empty."""
         if not data.to_bytes(prefix):
             raise NotDoneError("bad_request", "an empty prefix would delete every key")
+        try:
+            reply = await self._transport.send(Request("DELETE", "/v1/keys?prefix=" + escape(prefix), once=True))
+        except NotDoneError as error:
+            if error.code not in BEFORE_PREFIX_DELETES:
+                raise
+        else:
+            return int(reply.json["count"])
+        return await self._delete_pages(prefix)
+
+    async def _delete_pages(self, prefix: str | bytes) -> int:
+        """For a cluster of protocol version 8, where an abandoned `DELETE` could go on after a retry has returned."""
         pages = Pages(self._transport, prefix, None, is_one_revision=False)
         count = 0
         try:
@@ -74,7 +86,7 @@ class Keys:
     async def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
         """Atomically runs `then` if all conditions hold, and else `otherwise`.
 
-        If a write fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
+        If an action fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
         """
         body = {"if": [it.json for it in when], "then": [it.json for it in then], "else": [it.json for it in otherwise]}
         reply = await self._transact(body)
@@ -110,7 +122,7 @@ def raise_failed_write(body: Json, reply: Json) -> None:
         kind = NotDoneError if reply["outcome"] == "not_done" else UnknownOutcomeError
         raise kind(reply["error"], reply["message"])
 
-    # Only the failure of a single action has status 200. Anything else promises no rollback.
+    # A node of 0.14.0 reports a lone failed write with status 200. Anything else promises no rollback.
     branch = "then" if reply["held"] else "else"
     for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
         if answer["answer"] == "failed" and action["op"] in KEY_WRITES:

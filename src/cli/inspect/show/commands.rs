@@ -111,6 +111,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
 
     match of {
         Op::Open | Op::Close | Op::Settle | Op::Release | Op::LeaderLoad(_) => {}
+        Op::DelPrefix { prefix } => put_bytes(&mut fields, "prefix", prefix.as_ref()),
         Op::Program(program) => put_bytes(&mut fields, "program", program.as_ref()),
         Op::Effects(effects) => {
             fields.insert("base".into(), effects.base.0.into());
@@ -225,6 +226,7 @@ fn effect(of: Effect<'_>) -> Value {
             ("shard_publish", vec![("channel", channel), ("message", message)], json!({}))
         }
         Effect::Flush { databases } => ("flush", vec![], json!({ "databases": databases })),
+        Effect::FlushRecord { databases } => ("flush_record", vec![], json!({ "databases": databases })),
         Effect::Event { key, code } => ("event", vec![("key", key)], json!({ "code": code })),
     };
 
@@ -251,6 +253,7 @@ pub(super) fn done_fields(done: &Done) -> Value {
         Answer::Page(_) => ("page", None),
         Answer::Never => ("never", None),
         Answer::Program(_) => ("program", None),
+        Answer::Deleted { .. } => ("deleted", None),
         Answer::ReplyLost => ("reply_lost", None),
         Answer::Elements(_) => ("elements", None),
         Answer::Version(_) => ("version", None),

@@ -86,6 +86,12 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
                 "keys": flush.keys, "unix_ms": flush.mark.unix_ms(), "user_number": flush.mark.user().0,
             })
         }),
+        Item::PrefixDelete(delete) => ("PREFIX_DELETE", {
+            json!({
+                "prefix": delete.prefix.escape_ascii().to_string(), "revision": delete.revision, "keys": delete.keys,
+                "unix_ms": delete.mark.unix_ms(), "user_number": delete.mark.user().0,
+            })
+        }),
         Item::Mark(mark) => ("MARK", json!({ "unix_ms": mark.unix_ms(), "user_number": mark.user().0 })),
         Item::Session(head) => ("SESSION", session_head(head)),
         Item::Client(head) => ("CLIENT", {

@@ -45,6 +45,7 @@ impl Footprint {
             | Effect::Remove { .. }
             | Effect::Create { .. }
             | Effect::SetKind { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Flush { .. } => {}
         }
     }

@@ -66,6 +66,7 @@ impl OpenValues {
                         | Effect::Create { .. }
                         | Effect::SetKind { .. }
                         | Effect::Flush { .. }
+                        | Effect::FlushRecord { .. }
                         | Effect::Insert { .. }
                         | Effect::Cut { .. }
                         | Effect::Publish { .. }
@@ -76,6 +77,7 @@ impl OpenValues {
             }
             Subject::Session { .. }
             | Subject::Replies
+            | Subject::Prefix(_)
             | Subject::Key { .. }
             | Subject::Collection { .. }
             | Subject::Program(_) => {}

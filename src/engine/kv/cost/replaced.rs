@@ -25,7 +25,7 @@ pub(crate) struct ReplacedKeys {
     hashes: BTreeSet<u64>,
     /// A revoke may remove any key that has a lease.
     has_revoke: bool,
-    /// A flush may remove any key.
+    /// A flush or a prefix delete may remove any key.
     has_flush: bool,
 }
 
@@ -52,6 +52,7 @@ impl ReplacedKeys {
                     self.note_effect(effect, state);
                 }
             }
+            Subject::Prefix(_) => self.has_flush = true,
             Subject::Session { .. } | Subject::Replies | Subject::Program(_) => {}
         }
     }
@@ -94,6 +95,7 @@ impl ReplacedKeys {
             Effect::SetDeadline { key, deadline: Deadline::At(time) } if is_soon(time, state) => self.add(key),
             Effect::Flush { .. } => self.has_flush = true,
             Effect::SetDeadline { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Write { .. }
             | Effect::SetKind { .. }
             | Effect::Insert { .. }

@@ -64,6 +64,7 @@ fn effect_usage(effect: Effect<'_>) -> u64 {
         | Effect::Publish { .. }
         | Effect::ShardPublish { .. }
         | Effect::Event { .. }
+        | Effect::FlushRecord { .. }
         | Effect::Flush { .. } => 0,
     }
 }

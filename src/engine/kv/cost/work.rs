@@ -15,7 +15,11 @@ use std::collections::BTreeMap;
 use synod_proto::kv::Subject;
 use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
-use synod_proto::kv::txn::Action;
+use synod_proto::kv::txn::{ACTIONS_MAX, Action};
+
+/// Copying so many bytes takes about as long as removing a key, and as counting one.
+const REMOVED_KEY_BYTES: usize = 1024;
+const COUNTED_KEY_BYTES: usize = 64;
 
 /// Which bytes an estimate counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,12 +55,22 @@ impl State {
         match op.describe() {
             Subject::Effects(effects) if !effects.may_touch_strings => 0,
             Subject::Txn(_) | Subject::Effects(_) => self.rebuilt_by_edits(op, Measure::Work, open, is_replaced),
+            Subject::Prefix(prefix) => self.work_of_prefix_delete(prefix.as_ref()),
             Subject::Session { .. }
             | Subject::Replies
             | Subject::Key { .. }
             | Subject::Collection { .. }
             | Subject::Program(_) => 0,
         }
+    }
+
+    /// A prefix delete copies nothing, so these are the bytes that would take as long. Only a walk shows how many keys a large
+    /// one has, so all keys of the store count.
+    #[cold]
+    fn work_of_prefix_delete(&self, prefix: &[u8]) -> usize {
+        let is_large = self.store().has_more_keys_than(prefix, ACTIONS_MAX);
+        let counted_keys = if is_large { self.keys() } else { 0 };
+        ACTIONS_MAX * REMOVED_KEY_BYTES + counted_keys * COUNTED_KEY_BYTES
     }
 
     /// The part of [`State::rebuilt_bytes`] that takes memory until `op` is applied. It is the same in every form of the strings.
@@ -136,6 +150,7 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
             | Effect::Create { .. }
             | Effect::SetKind { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }

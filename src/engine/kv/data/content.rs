@@ -9,7 +9,7 @@
 //! protocol. So the change to that version hashes nothing, and a snapshot may hold keys of both kinds.
 
 use super::expiry::Expiry;
-use super::item::{ClientHead, CollectionHead, Flush, ItemRef, LeaseHead, SessionHead, Summary};
+use super::item::{ClientHead, CollectionHead, Flush, ItemRef, LeaseHead, PrefixDelete, SessionHead, Summary};
 use super::mark::Mark;
 use super::paged::{PagedString, page_sum};
 use super::string_ref::StringRef;
@@ -116,6 +116,16 @@ pub(in crate::kv) fn of_flush(flush: Flush) -> u64 {
     digest.value()
 }
 
+/// The part of an unfinished prefix delete.
+pub(in crate::kv) fn of_prefix_delete(delete: &PrefixDelete) -> u64 {
+    let mut digest = Digest::default();
+    for word in [u64::MAX - 20, delete.revision, delete.keys, delete.mark.word()] {
+        digest.word(word);
+    }
+    digest.bytes(&delete.prefix);
+    digest.value()
+}
+
 /// Computes the parts of the users, flushes, leases, keys and elements of a snapshot, in its order.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::kv) struct DataParts {
@@ -140,6 +150,7 @@ impl DataParts {
             ItemRef::User { number, name } => of_user(number, name),
             ItemRef::LastChange { unix_ms } => of_last_change(unix_ms),
             ItemRef::Flush(flush) => of_flush(flush),
+            ItemRef::PrefixDelete(delete) => of_prefix_delete(delete),
             ItemRef::Mark(mark) => {
                 self.mark = mark;
                 0

@@ -7,6 +7,7 @@ use super::expiry::{Expiry, LeaseNumber};
 use super::mark::Mark;
 use super::timeline::Timeline;
 use crate::kv::collection::Collection;
+use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
@@ -126,6 +127,29 @@ pub struct Flush {
     pub mark: Mark,
 }
 
+/// The delete of a prefix with more keys than one revision can remove.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PrefixDelete {
+    /// The prefix, which may be empty.
+    pub prefix: Bytes,
+    /// The last revision before the delete. Its own revision is the next one.
+    pub revision: u64,
+    /// The number of stored keys that the delete has flushed. That includes those whose time had passed.
+    pub keys: u64,
+    /// The time and the user of the delete.
+    pub mark: Mark,
+}
+
+impl PrefixDelete {
+    /// The most deletes whose keys are not all removed. Each one slows every access to a key a little.
+    pub const UNFINISHED_MAX: usize = 16;
+
+    /// Whether `key` has the prefix.
+    pub fn has(&self, key: &[u8]) -> bool {
+        key.starts_with(&self.prefix)
+    }
+}
+
 /// A collection without its key and its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionHead {
@@ -223,6 +247,8 @@ pub enum ItemRef<'a> {
     Mark(Mark),
     /// The last flush of a database. Its keys that follow are absent, unless their version is above its revision.
     Flush(Flush),
+    /// A prefix delete whose keys are not all removed. They are absent like those of a flush.
+    PrefixDelete(&'a PrefixDelete),
 }
 
 /// One item of a state that is loaded.
@@ -289,6 +315,8 @@ pub enum Item {
     },
     /// See [`ItemRef::Mark`].
     Mark(Mark),
+    /// See [`ItemRef::PrefixDelete`].
+    PrefixDelete(PrefixDelete),
     /// See [`ItemRef::Flush`].
     Flush(Flush),
 }
@@ -315,6 +343,7 @@ impl Item {
             Item::LastChange { unix_ms } => ItemRef::LastChange { unix_ms: *unix_ms },
             Item::Mark(mark) => ItemRef::Mark(*mark),
             Item::Flush(flush) => ItemRef::Flush(*flush),
+            Item::PrefixDelete(delete) => ItemRef::PrefixDelete(delete),
             Item::Reply { number, valid_until, done } => {
                 ItemRef::Reply { number: *number, valid_until: *valid_until, done }
             }
@@ -350,6 +379,7 @@ impl ItemRef<'_> {
             ItemRef::LastChange { unix_ms } => Item::LastChange { unix_ms },
             ItemRef::Mark(mark) => Item::Mark(mark),
             ItemRef::Flush(flush) => Item::Flush(flush),
+            ItemRef::PrefixDelete(delete) => Item::PrefixDelete(delete.clone()),
             ItemRef::Reply { number, valid_until, done } => Item::Reply { number, valid_until, done: done.clone() },
             ItemRef::Lease { id, head } => Item::Lease { id: id.into(), head },
             ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },

@@ -30,7 +30,7 @@ use crate::kv::tables::key_table::KeyTable;
 use crate::kv::tables::ordered_map::Place;
 use crate::limits::OVERLAY_BYTES;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 use synod_paxos::Slot;
 use synod_proto::kv::Subject;
 use synod_proto::kv::command::Op;
@@ -46,6 +46,8 @@ pub struct Overlay {
     pub(in crate::kv) keys: KeyTable<Pending>,
     /// Keys that an open native write may change, each with the last slot that has one.
     marks: BTreeMap<Key, Slot>,
+    /// The prefixes that open writes delete, in the order of their slots. Each marks all of its keys.
+    prefix_marks: VecDeque<(Slot, Key)>,
     /// The last slot with a native write that may renew or revoke a lease. It marks every key that has a lease.
     lease_mark: Option<Slot>,
     /// The keys added to `keys` (here) and to `marks` (below), in the order of their slots, so that they can be removed
@@ -101,7 +103,7 @@ impl Overlay {
 
     /// Whether nothing is expected.
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.marks.is_empty() && self.lease_mark.is_none()
+        self.keys.is_empty() && self.marks.is_empty() && self.prefix_marks.is_empty() && self.lease_mark.is_none()
     }
 
     /// Frees a small part of the collections that the overlay no longer needs. Returns whether any are left.
@@ -129,6 +131,7 @@ impl Overlay {
     pub fn mark(&mut self, slot: Slot, op: &Op<impl AsRef<[u8]>>) {
         match op.describe() {
             Subject::Key { key, .. } | Subject::Collection { key, .. } => self.mark_key(slot, key.as_ref()),
+            Subject::Prefix(prefix) => self.prefix_marks.push_back((slot, prefix.as_ref().into())),
             Subject::Txn(txn) => {
                 for action in txn.actions() {
                     self.mark_action(slot, action);
@@ -156,7 +159,13 @@ impl Overlay {
     /// The last open slot with a native write that may change `key`.
     #[inline]
     pub(super) fn mark_of(&self, key: &[u8]) -> Option<Slot> {
-        self.marks.get(key).copied()
+        let own = self.marks.get(key).copied();
+        if self.prefix_marks.is_empty() {
+            return own;
+        }
+
+        let of_prefix = self.prefix_marks.iter().rfind(|(_, prefix)| key.starts_with(prefix));
+        own.max(of_prefix.map(|(slot, _)| *slot))
     }
 
     /// The last open slot with a native write that may change the keys that have a lease.
@@ -164,10 +173,11 @@ impl Overlay {
         self.lease_mark
     }
 
-    /// The first marked key within the bounds, and its slot.
+    /// The first marked key within the bounds, or the first marked prefix that has keys there, and its slot.
     pub(super) fn first_mark(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> Option<(&[u8], Slot)> {
-        let (key, slot) = self.marks.range::<[u8], _>(bounds).next()?;
-        Some((key, *slot))
+        let key = self.marks.range::<[u8], _>(bounds).next().map(|(key, slot)| (&**key, *slot));
+        let prefixes = self.prefix_marks.iter().map(|(slot, prefix)| (&**prefix, *slot));
+        prefixes.filter(|(prefix, _)| has_keys_with(bounds, prefix)).chain(key).min()
     }
 
     /// Keeps the changes of the running unit, for the entry of `slot`.
@@ -185,6 +195,7 @@ impl Overlay {
     /// Drops the changes and marks of slots up to `applied`, because the state now contains their results.
     pub fn on_applied(&mut self, applied: Slot) {
         self.lease_mark.take_if(|slot| *slot <= applied);
+        while pop_applied(&mut self.prefix_marks, applied).is_some() {}
 
         // If even the last change is applied, all keys can be dropped without looking them up.
         if self.changed.back().is_some_and(|(slot, _)| *slot <= applied) {
@@ -206,6 +217,14 @@ impl Overlay {
                 self.marks.remove(&key);
             }
         }
+    }
+}
+
+/// Whether a key within the bounds may begin with `prefix`.
+fn has_keys_with(bounds: (Bound<&[u8]>, Bound<&[u8]>), prefix: &[u8]) -> bool {
+    match bounds.0 {
+        Bound::Included(start) | Bound::Excluded(start) if start.starts_with(prefix) => true,
+        _ => RangeBounds::<[u8]>::contains(&bounds, prefix),
     }
 }
 

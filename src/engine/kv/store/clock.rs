@@ -19,6 +19,8 @@ pub(in crate::kv) struct Clock {
     pub keeps_unread_values: bool,
     /// Whether `transactions-are-whole` applies, and a held lock keeps its lease.
     pub has_whole_txns: bool,
+    /// Whether `transactions-are-whole` also applies to a `get` and to the actions on leases.
+    pub has_strict_txns: bool,
 }
 
 /// The key would expire in the past, so it is removed.

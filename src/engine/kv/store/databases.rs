@@ -2,6 +2,7 @@
 //!
 //! The store counts the keys of each, so that INFO, DBSIZE and a flush need not walk them.
 
+use crate::kv::data::stored::Stored;
 use bytes::Bytes;
 use std::sync::LazyLock;
 use synod_proto::kv::query::{end_of_prefix, next_key};
@@ -26,6 +27,18 @@ pub struct KeyCount {
     pub keys: u64,
     /// Those with a TTL or a lease.
     pub expiring: u64,
+}
+
+impl KeyCount {
+    pub(super) fn add(&mut self, stored: &Stored) {
+        self.keys += 1;
+        self.expiring += u64::from(stored.expiry().is_some());
+    }
+
+    pub(super) fn subtract(&mut self, part: KeyCount) {
+        self.keys -= part.keys;
+        self.expiring -= part.expiring;
+    }
 }
 
 /// The keys of each database, by its number.

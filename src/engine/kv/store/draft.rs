@@ -157,6 +157,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
             | Effect::Remove { .. }
             | Effect::SetKind { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }

@@ -2,11 +2,13 @@
 //!
 //! `flushed-keys-go-in-steps`: The flush itself, and each later batch or no-op, removes the lowest flushed keys and those
 //! that its commands are about to use. So no command meets a flushed key, and a small database is gone with its flush.
-//! These are ordinary deletes in the name of the user who flushed, so watches, the history and snapshots know no flush.
+//! Such a step also removes the lowest keys of one prefix delete. All these are ordinary deletes in the name of the user who
+//! flushed, so the history knows no flush.
 //!
-//! Not here: which keys are flushed (`flushes`).
+//! Not here: which keys are flushed (`flushes`), and the beginning of a prefix delete (`prefix_delete`).
 
-use super::flushes::Bounds;
+use super::databases::KeyCount;
+use super::leftover::{Bounds, Cutoff, Leftover, Scope, clip};
 use super::update::Removal;
 use super::{Store, databases};
 use crate::kv::data::item::Flush;
@@ -15,48 +17,106 @@ use crate::kv::tables::key::Key;
 use crate::kv::tables::ordered_map::Keyed;
 use either::Either;
 use std::collections::BTreeSet;
-use std::ops::Bound::Unbounded;
+use std::ops::Bound::{Included, Unbounded};
 use synod_proto::kv::command::{Command, Op};
 use synod_proto::kv::lease::{LEASE_KEY_BYTES_MAX, LEASE_KEYS_MAX};
 use synod_proto::kv::query::PAGE_KEYS_MAX;
 use synod_proto::kv::txn::{ACTIONS_MAX, Action};
 
-/// A step removes this many of the lowest flushed keys. A leader's window of no-ops assumes as many as for an expiry.
-const STEP_KEYS: usize = 500;
+/// A step removes this many of the lowest keys of flushes. A leader's window of no-ops assumes as many as for an expiry.
+const STEP_KEYS: u64 = 500;
 /// It takes no further one once their strings have this many bytes.
 const STEP_BYTES: usize = 16 << 20;
 
 impl Store {
     /// Flushes the databases whose bits are set. One without a key keeps its last flush, which can then still be undone.
     pub(in crate::kv) fn flush(&mut self, bits: u16) {
-        for db in (0..databases::COUNT).filter(|db| bits & (1 << db) != 0) {
-            let keys = std::mem::take(&mut self.totals.databases[usize::from(db)]).keys;
-            if keys == 0 {
-                continue;
-            }
-
-            let flush = Flush {
-                db,
-                revision: self.revision,
-                previous_revision: self.flushes.record(db).map_or(0, |previous| previous.revision),
-                keys,
-                mark: self.calendar.mark_write(),
-            };
-            self.flushes.begin(flush, self.history.oldest(self.revision));
+        for flush in self.flushes_of(bits) {
+            self.totals.databases[usize::from(flush.db)] = KeyCount::default();
+            self.flushes.count_flushed(Some(flush.db), flush.keys);
+            self.flushes.begin_flush(flush, BTreeSet::new(), self.history.oldest(self.revision));
         }
+    }
+
+    /// The records for a flush that would begin now.
+    #[cold]
+    pub(super) fn flushes_of(&mut self, bits: u16) -> Vec<Flush> {
+        let mut flushes = Vec::new();
+        for db in (0..databases::COUNT).filter(|db| bits & (1 << db) != 0) {
+            let keys = self.totals.databases[usize::from(db)].keys;
+            if keys > 0 {
+                let previous_revision = self.flushes.record(db).map_or(0, |previous| previous.revision);
+                let mark = self.calendar.mark_write();
+                flushes.push(Flush { db, revision: self.revision, previous_revision, keys, mark });
+            }
+        }
+        flushes
+    }
+
+    /// Records the flushes within a transaction or script, whose own effects have removed the keys.
+    #[cold]
+    pub(super) fn record_flushes(&mut self, flushes: Vec<Flush>) {
+        for flush in flushes {
+            self.record_flush(flush);
+        }
+    }
+
+    /// The effects have left out only the keys that were due, so these are flushed now.
+    fn record_flush(&mut self, flush: Flush) {
+        let scope = Scope::Database(flush.db);
+        let mut newer = BTreeSet::new();
+        let mut left = KeyCount::default();
+        for (_, stored) in scope.bounds_from(b"").flat_map(|bounds| self.unflushed_range(bounds)) {
+            if stored.version() > flush.revision {
+                newer.insert(stored.to_key());
+            } else {
+                left.add(stored);
+            }
+        }
+
+        self.totals.databases[usize::from(flush.db)].subtract(left);
+        self.flushes.count_flushed(Some(flush.db), left.keys);
+        self.flushes.begin_flush(flush, newer, self.history.oldest(self.revision));
     }
 
     /// Takes one step of the removal, before `commands` run. It stops early at `revision_max`.
     #[cold]
     pub(in crate::kv) fn remove_flushed<B: AsRef<[u8]>>(&mut self, commands: &[Command<B>], revision_max: u64) {
-        let lowest = self.lowest_flushed();
+        let lowest = self.lowest_of_flushes();
         let mut keys = self.flushed_keys_used_by(commands);
         keys.extend(lowest.iter().cloned());
+        if !self.remove_in_revisions(&Vec::from_iter(keys), revision_max) {
+            return;
+        }
+        for run in lowest.chunk_by(|one, next| databases::owner(one) == databases::owner(next)) {
+            self.flushes.advance_to(&run[run.len() - 1], Leftover::is_of_flush);
+        }
 
+        // The smallest prefix delete goes first, so that none waits behind a larger one.
+        let deletes = self.flushes.leftovers().iter().filter(|leftover| !leftover.is_of_flush());
+        let Some(smallest) = deletes.min_by_key(|leftover| leftover.keys) else { return };
+        let cutoff = smallest.cutoff;
+        let lowest = take_step(self.keys_of(smallest), smallest.keys.min(ACTIONS_MAX as u64));
+        if self.remove_in_revisions(&lowest, revision_max)
+            && let Some(last) = lowest.last()
+        {
+            self.flushes.advance_to(last, |leftover| leftover.cutoff == cutoff);
+        }
+    }
+
+    /// Removes only those flushed keys that `commands` would meet.
+    pub(in crate::kv) fn remove_flushed_used_by<B: AsRef<[u8]>>(&mut self, commands: &[Command<B>], revision_max: u64) {
+        if self.flushes.has_keys() {
+            self.remove_in_revisions(&Vec::from_iter(self.flushed_keys_used_by(commands)), revision_max);
+        }
+    }
+
+    /// Removes `keys`. Returns false if `revision_max` has stopped it.
+    pub(super) fn remove_in_revisions(&mut self, keys: &[Key], revision_max: u64) -> bool {
         // A watch reports a revision as a whole, so none has more keys than a transaction.
-        for part in Vec::from_iter(keys).chunks(ACTIONS_MAX) {
+        for part in keys.chunks(ACTIONS_MAX) {
             if self.revision >= revision_max {
-                return;
+                return false;
             }
             self.revision += 1;
             self.prefetch_keys(part.iter().map(|key| &**key));
@@ -64,26 +124,27 @@ impl Store {
                 self.remove(key, Removal::Write);
             }
         }
-
-        for run in lowest.chunk_by(|one, next| databases::owner(one) == databases::owner(next)) {
-            self.flushes.advance_to(&run[run.len() - 1]);
-        }
+        true
     }
 
-    fn lowest_flushed(&self) -> Vec<Key> {
-        let candidates = self.candidates((Unbounded, Unbounded));
-        let count = self.flushes.keys().min(STEP_KEYS as u64) as usize;
+    /// The lowest keys of all unfinished flushes together.
+    fn lowest_of_flushes(&self) -> Vec<Key> {
+        let leftovers = self.flushes.leftovers().iter().filter(|leftover| leftover.is_of_flush());
+        let count: u64 = leftovers.clone().map(|leftover| leftover.keys).sum();
 
-        let mut keys = Vec::with_capacity(count);
-        let mut bytes = 0;
-        for stored in candidates.filter(|stored| self.flushes.of(stored).is_some()).take(count) {
-            keys.push(stored.to_key());
-            bytes += stored.string().len();
-            if bytes >= STEP_BYTES {
-                break;
-            }
-        }
-        keys
+        let parts = databases::parts().iter().filter_map(|part| {
+            let scope = Scope::Database(part.owner?);
+            let leftover = leftovers.clone().find(|leftover| leftover.scope == scope)?;
+            let bounds = clip((Included(&leftover.start), Unbounded), &part.start, part.end.as_deref())?;
+            Some(self.map.range(bounds).filter(|stored| leftover.covers(stored)))
+        });
+        take_step(parts.flatten(), count.min(STEP_KEYS))
+    }
+
+    /// The keys of one leftover, in order.
+    fn keys_of<'s>(&'s self, leftover: &'s Leftover) -> impl Iterator<Item = &'s Stored> {
+        let candidates = leftover.scope.bounds_from(&leftover.start).flat_map(|bounds| self.map.range(bounds));
+        candidates.filter(|stored| leftover.covers(stored))
     }
 
     /// The flushed keys that `commands` name, and those of the leases that they revoke or might find full.
@@ -131,14 +192,14 @@ impl Store {
 
     /// The stored keys within the bounds that may be flushed, in order.
     fn candidates<'s>(&'s self, bounds: Bounds<'s>) -> impl Iterator<Item = &'s Stored> {
-        let stretches = self.flushes.stretches(bounds).filter(|stretch| stretch.newer.is_some());
+        let stretches = self.flushes.stretches(bounds).into_iter().filter(|stretch| stretch.newer.is_some());
         stretches.flat_map(|stretch| self.map.range(stretch.bounds))
     }
 
-    /// Whether a flush after `revision` has left keys within the bounds. It also says so if that takes too long to find out.
+    /// Whether a flush or prefix delete after `revision` has left keys within the bounds. It also says so if that takes too long to find out.
     pub(in crate::kv) fn has_keys_flushed_after(&self, revision: u64, bounds: Bounds<'_>) -> bool {
-        let is_later = |flush: Flush| flush.revision >= revision;
-        if !self.flushes.has_keys() || !self.flushes.records().any(is_later) {
+        let is_later = |cutoff: Cutoff| cutoff.revision >= revision;
+        if !self.flushes.unfinished().any(is_later) {
             return false;
         }
 
@@ -165,10 +226,24 @@ impl Store {
         &'s self,
         bounds: Bounds<'b>,
     ) -> Box<dyn DoubleEndedIterator<Item = &'s Stored> + 'b> {
-        Box::new(self.flushes.stretches(bounds).flat_map(move |stretch| {
+        Box::new(self.flushes.stretches(bounds).into_iter().flat_map(move |stretch| {
             let all = stretch.newer.is_none().then(|| self.map.range(stretch.bounds));
             let newer = stretch.newer.map(|newer| newer.range::<[u8], _>(stretch.bounds));
             all.into_iter().flatten().chain(newer.into_iter().flatten().filter_map(move |key| self.map.get(key)))
         }))
     }
+}
+
+/// The first `count` keys, or fewer if their strings are long.
+fn take_step<'s>(flushed: impl Iterator<Item = &'s Stored>, count: u64) -> Vec<Key> {
+    let mut keys = Vec::with_capacity(count as usize);
+    let mut bytes = 0;
+    for stored in flushed.take(count as usize) {
+        keys.push(stored.to_key());
+        bytes += stored.string().len();
+        if bytes >= STEP_BYTES {
+            break;
+        }
+    }
+    keys
 }

@@ -1,51 +1,49 @@
-//! The last flush of each database, and where its keys are until entries have removed them.
+//! The flushes of databases and the large deletes of prefixes, which make keys absent before entries have removed them.
 //!
 //! `flush-is-one-point`: A stored key is *flushed* if its version is not above the revision before the last flush of its
-//! database. No write sees a flushed key, and no read of a revision after the flush.
+//! database, or before an unfinished delete of one of its prefixes. No write sees a flushed key, and no read of a later revision.
 //!
-//! Only the [`Flush`] records are replicated. All else follows from them and from the stored keys.
+//! Only the [`Flush`] records and those of the unfinished [`PrefixDelete`]s are replicated. All else follows from them and
+//! from the stored keys.
 //!
-//! Not here: applying a flush, and removing its keys (`flush`).
+//! Not here: applying a flush and removing its keys (`flush`), applying a delete (`prefix_delete`), and where the keys are (`leftover`).
 
 use super::databases;
+use super::leftover::{Bounds, Cutoff, Leftover, Scope, Stretch, clip};
 use crate::kv::data::content;
-use crate::kv::data::item::Flush;
+use crate::kv::data::item::{Flush, PrefixDelete};
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::key::Key;
 use crate::kv::tables::ordered_map::Keyed;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-pub(in crate::kv) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+/// So many prefix deletes are remembered, even if the history does not reach them.
+const RECENT_DELETES_MIN: usize = 64;
 
-/// The flushes of all databases. Both maps are by the database's number.
+/// All flushes and large prefix deletes.
 #[derive(Clone, Debug, Default)]
 pub(in crate::kv) struct Flushes {
+    /// The last flush of each database, by its number.
     records: BTreeMap<u8, Flush>,
-    /// Only for the databases that still store flushed keys.
-    leftovers: BTreeMap<u8, Leftover>,
-    /// The sum of the digests of `records`.
+    /// The prefix deletes whose keys are not all removed, oldest first.
+    unfinished_deletes: Vec<PrefixDelete>,
+    /// The sum of the digests of both.
     content: u64,
+    /// One for each record whose keys are not all removed, oldest first. They may overlap.
+    leftovers: Vec<Leftover>,
+    /// The number of flushed keys that are still stored, by their [`databases::owner`].
+    stored_keys: BTreeMap<Option<u8>, u64>,
     /// The revisions before each database's recent flushes, in order. Reads of the past need those that the history reaches.
     recent: BTreeMap<u8, VecDeque<u64>>,
+    /// The same for prefix deletes.
+    recent_deletes: VecDeque<RecentDelete>,
 }
 
-/// The flushed keys that one database still stores.
 #[derive(Clone, Debug)]
-struct Leftover {
-    /// Their number, which is above 0.
-    keys: u64,
-    /// No flushed key is below this one.
-    start: Key,
-    /// The database's other keys from `start` on. A listing reads these, so that it need not pass over flushed ones.
-    newer: BTreeSet<Key>,
-}
-
-/// A part of a range.
-pub(super) struct Stretch<'b, 'f> {
-    pub(super) bounds: Bounds<'b>,
-    /// A set with those of its keys that are not flushed; `None`: it has no flushed keys.
-    pub(super) newer: Option<&'f BTreeSet<Key>>,
+struct RecentDelete {
+    delete: PrefixDelete,
+    /// The deletes with a lower revision than this one were finished when it began.
+    first_unfinished: u64,
 }
 
 impl Flushes {
@@ -57,7 +55,7 @@ impl Flushes {
 
     /// The number of flushed keys that are still stored.
     pub(in crate::kv) fn keys(&self) -> u64 {
-        self.leftovers.values().map(|leftover| leftover.keys).sum()
+        self.stored_keys.values().sum()
     }
 
     pub(super) fn content(&self) -> u64 {
@@ -70,34 +68,64 @@ impl Flushes {
         self.records.values().copied()
     }
 
-    /// The last flush of each database that still stores flushed keys.
-    pub(in crate::kv) fn unfinished(&self) -> impl Iterator<Item = Flush> {
-        self.records().filter(|flush| self.leftovers.contains_key(&flush.db))
-    }
-
     pub(super) fn record(&self, db: u8) -> Option<Flush> {
         self.records.get(&db).copied()
     }
 
-    /// The flush that has made a stored key absent; `None`: the key is not flushed.
+    pub(in crate::kv) fn unfinished_deletes(&self) -> &[PrefixDelete] {
+        &self.unfinished_deletes
+    }
+
+    /// Whether another large prefix delete may begin.
+    pub(in crate::kv) fn has_space_for_delete(&self) -> bool {
+        self.unfinished_deletes.len() < PrefixDelete::UNFINISHED_MAX
+    }
+
+    /// The flushes and prefix deletes whose keys are not all removed.
+    pub(in crate::kv) fn unfinished(&self) -> impl Iterator<Item = Cutoff> {
+        self.leftovers.iter().map(|leftover| leftover.cutoff)
+    }
+
+    pub(super) fn leftovers(&self) -> &[Leftover] {
+        &self.leftovers
+    }
+
+    /// The first flush or prefix delete that has made a stored key absent; `None`: the key is not flushed.
     #[inline]
-    pub(in crate::kv) fn of(&self, stored: &Stored) -> Option<Flush> {
+    pub(in crate::kv) fn of(&self, stored: &Stored) -> Option<Cutoff> {
         if !self.has_keys() {
             return None;
         }
-        self.covering(stored)
+        self.first_covering(stored)
     }
 
-    fn covering(&self, stored: &Stored) -> Option<Flush> {
-        let flush = self.record(databases::owner(stored.key())?)?;
-        (stored.version() <= flush.revision).then_some(flush)
+    fn first_covering(&self, stored: &Stored) -> Option<Cutoff> {
+        self.leftovers.iter().find(|leftover| leftover.covers(stored)).map(|leftover| leftover.cutoff)
     }
 
     /// Whether this version of a key was already flushed at `revision`, which the history must reach.
     pub(in crate::kv) fn had_flushed(&self, key: &[u8], version: u64, revision: u64) -> bool {
-        let Some(recent) = databases::owner(key).and_then(|db| self.recent.get(&db)) else { return false };
-        let next = recent.partition_point(|before| *before < version);
-        recent.get(next).is_some_and(|before| *before < revision)
+        self.first_flush_since(key, version).is_some_and(|before| before < revision)
+            || self.deletes_since(version).take_while(|delete| delete.revision < revision).any(|delete| delete.has(key))
+    }
+
+    /// Whether a flush or a large prefix delete has included `key` after `revision`, which the history must reach.
+    pub(in crate::kv) fn has_flushed_after(&self, key: &[u8], revision: u64) -> bool {
+        let last_flush = databases::owner(key).and_then(|db| self.record(db));
+        last_flush.is_some_and(|flush| flush.revision >= revision)
+            || self.deletes_since(revision).any(|delete| delete.has(key))
+    }
+
+    /// The revision before the first flush of the database of `key` that came after `revision`.
+    fn first_flush_since(&self, key: &[u8], revision: u64) -> Option<u64> {
+        let recent = self.recent.get(&databases::owner(key)?)?;
+        recent.get(recent.partition_point(|before| *before < revision)).copied()
+    }
+
+    /// The recent prefix deletes that came after `revision`, in order.
+    pub(in crate::kv) fn deletes_since(&self, revision: u64) -> impl DoubleEndedIterator<Item = &PrefixDelete> {
+        let first = self.recent_deletes.partition_point(|recent| recent.delete.revision < revision);
+        self.recent_deletes.range(first..).map(|recent| &recent.delete)
     }
 
     /// Each database that has had a flush, with the revisions before its recent ones, in order.
@@ -109,140 +137,183 @@ impl Flushes {
     pub(in crate::kv) fn set_record(&mut self, flush: Flush) {
         self.records.insert(flush.db, flush);
         self.recent.entry(flush.db).or_default().push_back(flush.revision);
-        self.content = self.records().map(content::of_flush).fold(0, u64::wrapping_add);
+        self.update_content();
     }
 
-    /// `flush` makes all keys of its database flushed, including those that an earlier one has left. The history
-    /// begins at `oldest_revision`.
-    pub(super) fn begin(&mut self, flush: Flush, oldest_revision: u64) {
+    /// Makes `delete` the last unfinished one.
+    pub(in crate::kv) fn add_delete(&mut self, delete: PrefixDelete) {
+        let first_unfinished = self.unfinished_deletes.first().unwrap_or(&delete).revision;
+        self.recent_deletes.push_back(RecentDelete { delete: delete.clone(), first_unfinished });
+        self.unfinished_deletes.push(delete);
+        self.update_content();
+    }
+
+    fn update_content(&mut self) {
+        let flushes = self.records().map(content::of_flush);
+        let deletes = self.unfinished_deletes.iter().map(content::of_prefix_delete);
+        self.content = flushes.chain(deletes).fold(0, u64::wrapping_add);
+    }
+
+    /// Counts stored keys of one [`databases::owner`] that are about to be flushed, and were not before.
+    pub(super) fn count_flushed(&mut self, owner: Option<u8>, keys: u64) {
+        *self.stored_keys.entry(owner).or_default() += keys;
+    }
+
+    /// `flush` makes all keys of its database flushed, except for the `newer` ones. It takes over those that an earlier flush
+    /// has left. The history begins at `oldest_revision`.
+    pub(super) fn begin_flush(&mut self, flush: Flush, newer: BTreeSet<Key>, oldest_revision: u64) {
         self.set_record(flush);
 
         // Of the flushes before the history, the last one covers all keys that the others do.
         let recent = self.recent.entry(flush.db).or_default();
         recent.drain(..recent.partition_point(|before| *before < oldest_revision).saturating_sub(1));
 
-        let earlier_keys = self.leftovers.get(&flush.db).map_or(0, |leftover| leftover.keys);
-        let keys = earlier_keys + flush.keys;
-        self.leftovers.insert(flush.db, Leftover { keys, start: Key::from(&[][..]), newer: BTreeSet::new() });
+        self.leftovers.retain(|leftover| leftover.scope != Scope::Database(flush.db));
+        if let Some(&keys @ 1..) = self.stored_keys.get(&Some(flush.db)) {
+            self.leftovers.push(Leftover { keys, newer, ..Leftover::of_flush(flush) });
+        }
+    }
+
+    /// `delete` makes all `stored_keys` with its prefix flushed. The history begins at `oldest_revision`.
+    pub(super) fn begin_delete(&mut self, delete: PrefixDelete, stored_keys: u64, oldest_revision: u64) {
+        self.leftovers.push(Leftover { keys: stored_keys, ..Leftover::of_delete(&delete) });
+        self.add_delete(delete);
+
+        // A delete that was finished before the history begins has no key that a read could find.
+        let last_before = self.recent_deletes.iter().rfind(|recent| recent.delete.revision < oldest_revision);
+        let needed_from = last_before.map_or(0, |recent| recent.first_unfinished);
+        let unneeded = self.recent_deletes.partition_point(|recent| recent.delete.revision < needed_from);
+        let spare = self.recent_deletes.len().saturating_sub(RECENT_DELETES_MIN);
+        self.recent_deletes.drain(..unneeded.min(spare));
     }
 
     /// The next key of a snapshot is loaded, after the records. Returns whether it is flushed.
     pub(super) fn on_loaded(&mut self, stored: &Stored) -> bool {
-        let Some(flush) = self.covering(stored) else {
-            self.on_created(stored.key());
-            return false;
-        };
+        if !self.records.is_empty() || !self.unfinished_deletes.is_empty() {
+            self.add_leftovers_of(stored);
+        }
 
-        // The keys come in order, so the first flushed one is the lowest.
-        let first = || Leftover { keys: 0, start: stored.to_key(), newer: BTreeSet::new() };
-        self.leftovers.entry(flush.db).or_insert_with(first).keys += 1;
-        true
+        let mut is_flushed = false;
+        for leftover in &mut self.leftovers {
+            if leftover.covers(stored) {
+                leftover.keys += 1;
+                is_flushed = true;
+            } else {
+                leftover.on_created(stored.key());
+            }
+        }
+
+        if is_flushed {
+            self.count_flushed(databases::owner(stored.key()), 1);
+        }
+        is_flushed
+    }
+
+    /// Adds an empty leftover for each record that covers a loaded key and has none yet. The keys come in order, so this one
+    /// is its lowest.
+    fn add_leftovers_of(&mut self, stored: &Stored) {
+        let flush = databases::owner(stored.key()).and_then(|db| self.record(db));
+        let of_flush = flush.filter(|flush| stored.version() <= flush.revision).map(Leftover::of_flush);
+        let covers = |delete: &&PrefixDelete| stored.version() <= delete.revision && delete.has(stored.key());
+        let of_deletes = self.unfinished_deletes.iter().filter(covers).map(Leftover::of_delete);
+
+        for new in of_flush.into_iter().chain(of_deletes) {
+            if !self.leftovers.iter().any(|known| known.cutoff == new.cutoff && known.scope == new.scope) {
+                let place = self.leftovers.partition_point(|known| known.cutoff.revision <= new.cutoff.revision);
+                self.leftovers.insert(place, Leftover { start: stored.to_key(), ..new });
+            }
+        }
     }
 
     /// A key enters the map.
     #[inline]
     pub(super) fn on_created(&mut self, key: &[u8]) {
-        if self.has_keys()
-            && let Some(leftover) = self.leftover_of(key)
-            && key >= &*leftover.start
-        {
-            leftover.newer.insert(key.into());
+        for leftover in &mut self.leftovers {
+            leftover.on_created(key);
         }
     }
 
-    /// A key has left the map. Returns the flush that had made it absent, if any.
+    /// A key has left the map. Returns the first flush or prefix delete that had made it absent, if any.
     #[inline]
-    pub(super) fn on_removed(&mut self, old: &Stored) -> Option<Flush> {
+    pub(super) fn on_removed(&mut self, old: &Stored) -> Option<Cutoff> {
         if !self.has_keys() {
             return None;
         }
-
-        let flush = self.covering(old);
-        let leftover = self.leftover_of(old.key())?;
-        let Some(flush) = flush else {
-            leftover.newer.remove(old.key());
-            return None;
-        };
-
-        leftover.keys -= 1;
-        if leftover.keys == 0 {
-            self.leftovers.remove(&flush.db);
-        }
-        Some(flush)
+        self.remove_from_leftovers(old)
     }
 
-    /// The database of `key` has no flushed keys below it any more.
-    pub(super) fn advance_to(&mut self, key: &Key) {
-        if let Some(leftover) = self.leftover_of(key) {
+    fn remove_from_leftovers(&mut self, old: &Stored) -> Option<Cutoff> {
+        let mut first = None;
+        for leftover in &mut self.leftovers {
+            if leftover.covers(old) {
+                leftover.keys -= 1;
+                first = first.or(Some(leftover.cutoff));
+            } else {
+                leftover.newer.remove(old.key());
+            }
+        }
+        let first = first?;
+
+        *self.stored_keys.entry(databases::owner(old.key())).or_default() -= 1;
+        while let Some(finished) = self.leftovers.iter().position(|leftover| leftover.keys == 0) {
+            let Leftover { scope, cutoff, .. } = self.leftovers.remove(finished);
+            if let Scope::Prefix { .. } = scope {
+                self.unfinished_deletes.retain(|delete| delete.revision != cutoff.revision);
+                self.update_content();
+            }
+        }
+        Some(first)
+    }
+
+    /// The leftovers that `is_meant` selects have no keys below `key` any more, if that is in their scope.
+    pub(super) fn advance_to(&mut self, key: &Key, is_meant: impl Fn(&Leftover) -> bool) {
+        for leftover in self.leftovers.iter_mut().filter(|leftover| is_meant(leftover) && leftover.reaches(key)) {
             leftover.start = key.clone();
             leftover.newer = leftover.newer.split_off::<Key>(key);
         }
     }
 
-    fn leftover_of(&mut self, key: &[u8]) -> Option<&mut Leftover> {
-        self.leftovers.get_mut(&databases::owner(key)?)
-    }
-
     /// Divides a range into the parts that may have flushed keys and those that have none, in the order of the keys.
-    pub(super) fn stretches<'f: 'b, 'b>(
-        &'f self,
-        bounds: Bounds<'b>,
-    ) -> impl DoubleEndedIterator<Item = Stretch<'b, 'f>> + 'b {
-        let parts = databases::parts().iter().filter_map(move |part| {
-            let leftover = part.owner.and_then(|db| self.leftovers.get(&db));
-            Some((clip(bounds, &part.start, part.end.as_deref())?, leftover))
-        });
+    pub(super) fn stretches<'f: 'b, 'b>(&'f self, bounds: Bounds<'b>) -> Vec<Stretch<'b, 'f>> {
+        let mut starts = vec![&[][..]];
+        for leftover in &self.leftovers {
+            starts.push(&leftover.start);
+            starts.extend(leftover.scope.ranges().flat_map(|(start, end)| [Some(start), end]).flatten());
+        }
+        starts.sort_unstable();
+        starts.dedup();
 
-        let pairs = parts.map(|(bounds, leftover)| {
-            let Some(Leftover { start, newer, .. }) = leftover else {
-                return [Some(Stretch { bounds, newer: None }), None];
-            };
-            let below = clip(bounds, b"", Some(start)).map(|bounds| Stretch { bounds, newer: None });
-            let rest = clip(bounds, start, None).map(|bounds| Stretch { bounds, newer: Some(newer) });
-            [below, rest]
+        let stretches = starts.iter().enumerate().filter_map(|(at, start)| {
+            let bounds = clip(bounds, start, starts.get(at + 1).copied())?;
+            // The keys that are newer than the last leftover are also newer than the others.
+            let last = self.leftovers.iter().rfind(|leftover| leftover.reaches(start));
+            Some(Stretch { bounds, newer: last.map(|leftover| &leftover.newer) })
         });
-        pairs.flatten().flatten()
+        stretches.collect()
     }
 
     /// Whether all that is derived from the stored keys agrees with them.
     pub(super) fn matches<'s>(&self, all: impl Iterator<Item = &'s Stored>) -> bool {
-        let mut flushed_keys = BTreeMap::new();
-        let mut newer = BTreeSet::new();
-        for stored in all {
-            let Some(db) = databases::owner(stored.key()) else { continue };
-            let may_be_flushed = self.leftovers.get(&db).is_some_and(|leftover| stored.key() >= &*leftover.start);
-            if self.covering(stored).is_some() {
-                if !may_be_flushed {
-                    return false;
-                }
-                *flushed_keys.entry(db).or_insert(0) += 1;
-            } else if may_be_flushed {
-                newer.insert(stored.key());
+        let all = Vec::from_iter(all);
+        let mut stored_keys = BTreeMap::new();
+        for stored in &all {
+            let owner = databases::owner(stored.key());
+            let flush = owner.and_then(|db| self.record(db)).map(|flush| flush.revision);
+            let deletes = self.unfinished_deletes.iter().filter(|delete| delete.has(stored.key()));
+            let is_flushed = deletes.map(|delete| delete.revision).chain(flush).any(|last| stored.version() <= last);
+
+            if is_flushed != self.of(stored).is_some() {
+                return false;
+            }
+            if is_flushed {
+                *stored_keys.entry(owner).or_insert(0) += 1;
             }
         }
 
-        let listed = self.leftovers.values().flat_map(|leftover| &leftover.newer).map(|key| &**key);
-        let counted = self.leftovers.iter().map(|(db, leftover)| (*db, leftover.keys));
-        counted.eq(flushed_keys) && newer == listed.collect()
+        let of_deletes = self.leftovers.iter().filter(|leftover| !leftover.is_of_flush());
+        let revisions = self.unfinished_deletes.iter().map(|delete| delete.revision);
+        self.stored_keys.iter().filter(|(_, keys)| **keys > 0).eq(&stored_keys)
+            && of_deletes.map(|leftover| leftover.cutoff.revision).eq(revisions)
+            && self.leftovers.iter().all(|leftover| leftover.matches(&all))
     }
-}
-
-/// The part of a range that is from `start` on and below `end`, if there is an end. `None`: that part is empty.
-fn clip<'b>((from, to): Bounds<'b>, start: &'b [u8], end: Option<&'b [u8]>) -> Option<Bounds<'b>> {
-    let from = match from {
-        Included(key) | Excluded(key) if key >= start => from,
-        _ => Included(start),
-    };
-    let to = match (to, end) {
-        (_, None) => to,
-        (Included(key) | Excluded(key), Some(end)) if key < end => to,
-        (_, Some(end)) => Excluded(end),
-    };
-
-    let has_keys = match (from, to) {
-        (Included(from), Included(to)) => from <= to,
-        (Included(from) | Excluded(from), Included(to) | Excluded(to)) => from < to,
-        (Unbounded, _) | (_, Unbounded) => true,
-    };
-    has_keys.then_some((from, to))
 }

@@ -1,8 +1,10 @@
-//! Deletes the keys with a prefix, in as many transactions as `synod del --prefix` takes.
+//! Deletes the keys with a prefix. That is one write, except in a cluster that still runs protocol version 8.
 
 use super::arguments::Arguments;
 use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
+use super::idempotency::Idempotency;
 use super::response::{ApiError, Response};
+use super::ticket::Ticket;
 use crate::access::Right;
 use bytes::Bytes;
 use synod_client::tasks::Task;
@@ -15,6 +17,8 @@ use synod_proto::wire::{Code, Served};
 struct DeletePrefix {
     prefix: Bytes,
     removal: Removal,
+    /// The ticket for the client's next write. `None`: the request has no idempotency key.
+    ticket: Option<Ticket>,
     /// No operation begins after this time.
     until: Time,
 }
@@ -25,12 +29,15 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
     if prefix.is_empty() != arguments.flag("all")? {
         return Err(ApiError::bad_request("give either a prefix that is not empty, or all to delete every key"));
     }
-    if arguments.headers.idempotency_key.is_some() {
-        let message =
-            "deleting a prefix takes several writes, so it takes no Idempotency-Key: a repeat deletes the rest";
-        return Err(ApiError::bad_request(message));
+
+    let removal = Removal::new(Range::of_prefix(prefix.clone()));
+    Ok(Box::new(DeletePrefix { prefix, removal, ticket: None, until: Time::ZERO }))
+}
+
+impl DeletePrefix {
+    fn ask(&self) -> Result<CallStep, ApiError> {
+        self.removal.next_op().map(CallStep::Ask).ok_or_else(ApiError::unexpected)
     }
-    Ok(Box::new(DeletePrefix { removal: Removal::new(Range::of_prefix(prefix.clone())), prefix, until: Time::ZERO }))
 }
 
 impl Call for DeletePrefix {
@@ -40,8 +47,13 @@ impl Call for DeletePrefix {
             facts.context.log_denial(&format!("HTTP: {denied}"));
             return Err(ApiError::of_code(Code::Forbidden, denied.reason));
         }
+
+        self.ticket = facts.name.map(|name| match name {
+            Idempotency::Ticket(write) => Ticket::after(write, &facts.cluster),
+            Idempotency::Key { .. } => Ticket::first(facts.context.shared.random_id(), &facts.cluster),
+        });
         self.until = facts.context.now + WORK_TIME_MAX;
-        self.removal.next_op().map(CallStep::Ask).ok_or_else(ApiError::unexpected)
+        self.ask()
     }
 
     fn on_served(&mut self, served: Served, now: Time) -> Result<CallStep, ApiError> {
@@ -54,23 +66,33 @@ impl Call for DeletePrefix {
         match self.removal.next_op() {
             Some(_) if now >= self.until => Err(self.on_unknown(Code::DeadlinePassed)),
             Some(op) => Ok(CallStep::Ask(op)),
-            None => Ok(CallStep::Respond(Response::json(|object| {
-                object.value("count", &self.removal.removed());
-                object.value("revision", &revision);
-            }))),
+            None => {
+                let response = Response::json(|object| {
+                    object.value("count", &self.removal.removed());
+                    object.value("revision", &revision);
+                });
+                Ok(CallStep::Respond(response.with_headers(self.ticket.map(Ticket::header).unwrap_or_default())))
+            }
         }
     }
 
     fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
-        Err(if self.removal.removed() == 0 {
-            ApiError::of_code(code, detail)
-        } else {
-            self.on_unknown(code)
-        })
+        // An idempotency key names one write, and version 8 takes several.
+        if self.ticket.is_none() && self.removal.on_refused(code) {
+            return self.ask();
+        }
+        if self.removal.removed() > 0 {
+            return Err(self.on_unknown(code));
+        }
+        Err(ApiError::of_code(code, detail))
     }
 
     fn on_unknown(&mut self, code: Code) -> ApiError {
-        let count = self.removal.removed();
-        ApiError::unknown(code, &format!("at least {count} keys are deleted; repeat the request for the rest"))
+        match self.removal.removed() {
+            0 => ApiError::of_code(code, String::new()),
+            count => {
+                ApiError::unknown(code, &format!("at least {count} keys are deleted; repeat the request for the rest"))
+            }
+        }
     }
 }

@@ -212,7 +212,7 @@ fn required<T>(name: &str, field: &mut Option<T>) -> Result<T, String> {
 struct RunTxn {
     /// The ticket for the client's next write. `None`: the request has no idempotency key.
     ticket: Option<Ticket>,
-    /// `None`: no branch has several actions.
+    /// `None`: no action can fail.
     writes: Option<KeyWrites>,
 }
 
@@ -223,8 +223,8 @@ pub(super) fn txn(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
 impl Call for RunTxn {
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let txn = parse(&body)?;
-        let has_several_actions = txn.then.len() > 1 || txn.otherwise.len() > 1;
-        self.writes = has_several_actions.then(|| KeyWrites::of(&txn));
+        let can_fail = txn.actions().any(Action::can_fail);
+        self.writes = can_fail.then(|| KeyWrites::of(&txn));
 
         if let Some(Idempotency::Ticket(write)) = facts.name {
             self.ticket = Some(Ticket::after(write, &facts.cluster));
@@ -243,10 +243,9 @@ impl Call for RunTxn {
             _ => return Err(ApiError::unexpected()),
         };
 
-        // The failure of a lone action is an ordinary answer, because nothing else can have been written.
         let response = match self.writes.as_ref().and_then(|writes| writes.first_failed(held, answers)) {
-            Some(failed) if answers.len() > 1 => ApiError::of_failed_write(failed).at(done.revision).into(),
-            _ => Response::json(|object| {
+            Some(failed) => ApiError::of_failed_write(failed).at(done.revision).into(),
+            None => Response::json(|object| {
                 object.value("held", &held);
                 object.array("answers", answers, write_answer);
                 object.value("revision", &done.revision);

@@ -24,7 +24,11 @@ impl Expected {
         let mut answers: Vec<ActionAnswer> = actions.iter().enumerate().map(run).collect();
 
         // `transactions-are-whole`
-        let failed = actions.iter().zip(&answers).position(|(action, answer)| is_failed_write(action, answer));
+        let is_strict = Capability::StrictTransactions.is_in(self.version) && !is_lenient(actions);
+        let is_fatal = |(action, answer): (&Action, &ActionAnswer)| {
+            matches!(answer, ActionAnswer::Failed(_)) && (is_strict || writes_key(action))
+        };
+        let failed = actions.iter().zip(&answers).position(is_fatal);
         if let Some(failed) = failed
             && Capability::WholeTransactions.is_in(self.version)
         {
@@ -154,10 +158,15 @@ impl Expected {
     }
 }
 
-fn is_failed_write(action: &Action, answer: &ActionAnswer) -> bool {
-    let is_harmless =
-        matches!(action, Action::Get { .. } | Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. });
-    !is_harmless && matches!(answer, ActionAnswer::Failed(_))
+fn writes_key(action: &Action) -> bool {
+    !matches!(action, Action::Get { .. } | Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. })
+}
+
+/// Whether only a failed write of a key rolls this branch back.
+fn is_lenient(actions: &[Action]) -> bool {
+    let is_of_lock = |action: &Action| action.key().starts_with(b"lock/") || action.key().starts_with(b"lock-queue/");
+    let is_all = |name| actions.iter().all(|action| action.name() == name);
+    is_all("keep_alive") || is_all("revoke") || is_all("get") || actions.iter().all(is_of_lock)
 }
 
 fn whole(text: &[u8]) -> Option<i64> {

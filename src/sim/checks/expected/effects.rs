@@ -1,6 +1,6 @@
 //! What effects do to the plain store.
 
-use super::{Expected, Item};
+use super::{Expected, Item, REVISION_KEYS_MAX};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::field_ttls::{by_field, is_reserved};
@@ -11,36 +11,71 @@ use synod_proto::kv::{Answer, ChangeCause, Command, Deadline, Effect, Effects};
 /// The keys that a program has changed. `None`: removed.
 pub(super) type Changed = BTreeMap<Bytes, Option<Item>>;
 
+/// A revision of a program ends before its keys and strings exceed this size, unless it has one key.
+const REVISION_BYTES_MAX: usize = 2 << 20;
+
 impl Expected {
-    /// Applies the effects of a program. The simulated ones change too little to need a second revision.
+    /// Applies the effects of a program. `later`: the remaining commands of the entry.
     pub(super) fn effects(&mut self, effects: &Effects, later: &[Command]) -> Answer {
         let mut changed = Changed::new();
+        let mut flushed = 0;
+        let mut recorded = 0;
         for effect in effects.iter() {
             self.apply(effect, &mut changed);
+            match effect {
+                Effect::Flush { databases } => flushed |= databases,
+                Effect::FlushRecord { databases } => recorded |= databases,
+                _ => {}
+            }
         }
 
-        self.revision += u64::from(!changed.is_empty());
-        for (index, (key, item)) in changed.into_iter().enumerate() {
-            self.lease_events.effects += u64::from(self.lease_of(&key).is_some());
-            let item = item.map(|item| Item {
-                version: self.revision,
-                expiry: item.expiry.map(|(time, _)| (time, index)),
-                ..item
-            });
-            let mut own_effects = effects.iter().filter(|effect| effect.changed_key() == Some(&key[..]));
-            let has_expired =
-                self.is_expired_hash(&key) && own_effects.all(|effect| matches!(effect, Effect::Remove { .. }));
-            self.provenances.timeout = has_expired.then_some(ChangeCause::Expiry);
-            self.set(&key, item);
+        if recorded != 0 {
+            let has_keys = !self.record_flush(recorded).is_empty();
+            self.flushes.meetings.inner_flushes += u64::from(has_keys && !self.flushes.keys.is_empty());
+        }
+        self.commit(changed, effects);
+
+        if flushed != 0 {
+            self.flush(flushed);
+        }
+        if flushed | recorded != 0 {
+            self.delete_flushed(later);
+        }
+        effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
+    }
+
+    /// Makes the changes of a program, in as many revisions as they need (`effects-split-revisions`).
+    fn commit(&mut self, changed: Changed, effects: &Effects) {
+        let first = self.revision + 1;
+        for keys in revisions_of(changed) {
+            self.revision += 1;
+            for (index, (key, item)) in keys.into_iter().enumerate() {
+                self.lease_events.effects += u64::from(self.lease_of(&key).is_some());
+                let item = item.map(|item| Item {
+                    created: if item.created == first { self.revision } else { item.created },
+                    version: self.revision,
+                    expiry: item.expiry.map(|(time, _)| (time, index)),
+                    ..item
+                });
+                let mut own_effects = effects.iter().filter(|effect| effect.changed_key() == Some(&key[..]));
+                let has_expired =
+                    self.is_expired_hash(&key) && own_effects.all(|effect| matches!(effect, Effect::Remove { .. }));
+                self.provenances.timeout = has_expired.then_some(ChangeCause::Expiry);
+                self.set(&key, item);
+            }
         }
         self.provenances.timeout = None;
 
-        for effect in effects.iter() {
-            if let Effect::Flush { databases } = effect {
-                self.flush(databases, later);
-            }
+        if self.revision > first {
+            self.large_writes.push((first, self.revision));
+            self.flushes.meetings.large_writes += u64::from(!self.flushes.keys.is_empty());
         }
-        effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
+    }
+
+    /// The last revision of the write that has made `revision`.
+    pub(in crate::checks) fn end_of_write(&self, revision: u64) -> u64 {
+        let write = self.large_writes.iter().find(|(first, last)| (*first..*last).contains(&revision));
+        write.map_or(revision, |(_, last)| *last)
     }
 
     /// Whether `key` holds a hash whose fields are all due.
@@ -130,10 +165,34 @@ impl Expected {
                     return None;
                 }
             }
-            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => {
+            Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. }
+            | Effect::FlushRecord { .. }
+            | Effect::Flush { .. } => {
                 return None;
             }
         }
         Some(item)
     }
+}
+
+/// The changes of each revision, in order.
+fn revisions_of(changed: Changed) -> Vec<Vec<(Bytes, Option<Item>)>> {
+    let mut revisions: Vec<Vec<_>> = Vec::new();
+    let mut bytes = 0;
+    for (key, item) in changed {
+        let size = key.len() + item.as_ref().map_or(0, |item| item.value.len());
+        match revisions.last_mut() {
+            Some(last) if last.len() < REVISION_KEYS_MAX && bytes + size <= REVISION_BYTES_MAX => {
+                bytes += size;
+                last.push((key, item));
+            }
+            _ => {
+                bytes = size;
+                revisions.push(vec![(key, item)]);
+            }
+        }
+    }
+    revisions
 }

@@ -54,7 +54,9 @@ impl Expected {
     fn mistake_in_plain(&self, read: &RequestOp, done: &Done, revision: u64, log_time: LogTime) -> Option<String> {
         let old = match read {
             RequestOp::Query(Query::At { revision, query })
-            | RequestOp::QueryStale { query: Query::At { revision, query }, .. } => Some((*revision, &**query)),
+            | RequestOp::QueryStale { query: Query::At { revision, query }, .. } => {
+                Some((self.end_of_write(*revision), &**query))
+            }
             _ => None,
         };
         if done.revision != old.map_or(revision, |(at, _)| at) || done.revision > revision {

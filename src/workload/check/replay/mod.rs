@@ -14,7 +14,7 @@
 //!
 //! * `order`: the place of each operation, and the first two checks.
 //! * `steps`: what an operation did and saw at each key. `pages`: the same for reads of several keys. `watches`: what
-//!   watches have reported, and left out.
+//!   watches have reported, and left out. `prefixes`: the keys of a prefix delete.
 //! * `leases`: when a lease exists. `attached`: its keys end with it.
 
 mod attached;
@@ -25,6 +25,7 @@ mod leases;
 mod order;
 mod pages;
 mod pins;
+mod prefixes;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -75,12 +76,14 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
         if operation.function == Function::Watch {
             continue;
         }
-        if let Some((deed, place, end)) = steps::deed(operation, history.has_whole_txns_at(operation.invoked)) {
+        if let Some((deed, place, end)) = steps::deed(operation, history) {
             order.push(Ordered { origin, call: operation.invoked, end: Some(end), place, deed });
         } else if operation.end != End::Fail {
             attempts.push((origin, steps::attempt(operation)));
         }
     }
+
+    prefixes::add_steps(history, &mut order, &mut attempts);
 
     // A read sees its whole slot, so operations sort by slot and revision. At the same revision, the change that
     // created it comes before the operations that change nothing.
@@ -192,6 +195,7 @@ impl<'h> Replay<'h> {
             return self.advance_tie(tie, bound);
         };
 
+        self.compare_deleted(ordered, bound)?;
         self.advance_with_leases(ordered, bound)?;
         let operation = &self.history.operations[ordered.origin];
         if let (Function::Range, End::Ok { value, .. }) = (operation.function, &operation.end) {

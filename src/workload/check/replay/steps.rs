@@ -2,11 +2,12 @@
 
 use crate::check::model::canonical;
 use crate::history::forms::{self, NO_VERSION};
-use crate::history::{End, Function, Operation, Place};
+use crate::history::{End, Function, History, Operation, Place};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn};
+use synod_proto::kv::txn::tolerates_failures;
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
 
 /// The first byte of a key or value that is neither text nor base64. No text in UTF-8 contains it.
 const OTHER_JSON: u8 = 0xff;
@@ -64,6 +65,8 @@ pub(super) struct Deed {
     pub(super) sightings: Vec<Sighting>,
     /// At least one of these conditions did not hold.
     pub(super) not_all: Vec<Condition>,
+    /// For a prefix delete: the number of keys that it has found. Its steps delete every key that may have been there.
+    pub(super) deleted: Option<u64>,
     /// Whether the operation changed a key, and so took a revision of its own.
     pub(super) has_changed: bool,
     /// The answer does not fit the operation, whatever the keys held.
@@ -112,7 +115,7 @@ impl Deed {
         self.sightings.push(Sighting { lease: lease.clone(), event, after_steps: self.steps.len() });
     }
 
-    /// Adds actions that were rolled back. Exactly one of them must have an error of its own, and it must write a key.
+    /// Adds actions that were rolled back. Exactly one of them must have an error of its own, which its branch must not tolerate.
     fn roll_back(&mut self, actions: &[Action], answers: &[ActionAnswer]) {
         let rolled_back = ActionAnswer::Failed(ActionError::RolledBack);
         let others = actions.iter().zip(answers).enumerate().filter(|(_, (_, answer))| **answer != rolled_back);
@@ -120,7 +123,7 @@ impl Deed {
             self.is_absurd = true;
             return;
         };
-        self.is_absurd |= !action.writes_key();
+        self.is_absurd |= !action.writes_key() && tolerates_failures(actions);
 
         // The model does not follow leases through actions that were rolled back.
         if actions[..index].iter().any(|earlier| earlier.lease().is_some()) {
@@ -196,9 +199,8 @@ pub(super) fn key_of(operation: &Operation) -> Bytes {
 }
 
 /// The steps of a completed operation, with its place and its end time. `None`: the operation was not completed, or its
-/// result has a form that the checker does not know, so that it counts as unknown. `has_whole_txns`: a failed write must
-/// roll its transaction back.
-pub(super) fn deed(operation: &Operation, has_whole_txns: bool) -> Option<(Deed, Place, u64)> {
+/// result has a form that the checker does not know, so that it counts as unknown.
+pub(super) fn deed(operation: &Operation, history: &History) -> Option<(Deed, Place, u64)> {
     let End::Ok { value, time, place: Some(place) } = &operation.end else {
         return None;
     };
@@ -210,7 +212,15 @@ pub(super) fn deed(operation: &Operation, has_whole_txns: bool) -> Option<(Deed,
         Function::Cas => cas(operation, value, place.version)?,
         Function::Txn => {
             let answer = forms::txn_answer(value)?;
-            transaction(&forms::txn(&operation.argument)?, answer.held, &answer.answers, has_whole_txns)
+            let txn = forms::txn(&operation.argument)?;
+            let mut deed = transaction(&txn, answer.held, &answer.answers);
+            deed.is_absurd |= lacks_rollback(&txn, &answer, history, operation.invoked);
+            deed
+        }
+        // See `super::prefixes` for its steps.
+        Function::DeletePrefix => {
+            let keys = value.as_u64()?;
+            Deed { deleted: Some(keys), has_changed: keys > 0, ..Deed::default() }
         }
         Function::Range | Function::Watch => Deed::default(), // see `super::pages` and `super::watches`
     };
@@ -275,7 +285,7 @@ fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<De
 }
 
 /// The steps of a transaction: its conditions, which `held` or not, and then the actions of the branch that ran.
-fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer], has_whole_txns: bool) -> Deed {
+fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
     let actions = if held { &txn.then } else { &txn.otherwise };
     let is_absurd = actions.len() != answers.len() || (!held && txn.conditions.is_empty());
     let mut deed = Deed { is_absurd, ..Deed::default() };
@@ -300,8 +310,6 @@ fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer], has_whole_txns: 
     }
 
     for (action, answer) in actions.iter().zip(answers) {
-        let must_roll_back = has_whole_txns && actions.len() > 1 && action.writes_key() && answer.own_error().is_some();
-        deed.is_absurd |= must_roll_back;
         deed.has_changed |= has_changed(action, answer);
         match action.lease() {
             Some(lease) => deed.use_lease(lease, action, answer),
@@ -309,6 +317,19 @@ fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer], has_whole_txns: 
         }
     }
     deed
+}
+
+/// Whether a transaction that was called at `time` has gone on after a failure that should have rolled it back.
+fn lacks_rollback(txn: &Txn, answer: &TxnAnswer, history: &History, time: u64) -> bool {
+    let actions = if answer.held { &txn.then } else { &txn.otherwise };
+    let only_reads = actions.iter().all(|action| matches!(action, Action::Get { .. }));
+    if actions.len() < 2 || only_reads || answer.rollback().is_some() {
+        return false;
+    }
+
+    let is_strict = history.has_strict_txns_at(time) && !tolerates_failures(actions);
+    let mut failed = actions.iter().zip(&answer.answers).filter(|(_, answer)| answer.own_error().is_some());
+    failed.any(|(action, _)| is_strict || (action.writes_key() && history.has_whole_txns_at(time)))
 }
 
 fn is_on_key(condition: &Condition) -> bool {
@@ -345,6 +366,7 @@ pub(super) fn has_changed(action: &Action, answer: &ActionAnswer) -> bool {
 pub(super) fn attempt(operation: &Operation) -> Vec<Vec<Step>> {
     let mut alternatives = match operation.function {
         Function::Get | Function::Range | Function::Watch => Vec::new(),
+        Function::DeletePrefix => Vec::new(), // see `super::prefixes`
         Function::Put => vec![write(operation, &operation.argument).steps],
         Function::Delete => vec![delete(operation, None).steps],
         Function::Cas => {

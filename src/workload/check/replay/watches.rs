@@ -8,6 +8,7 @@ use super::steps::{Deed, Event, Shown, Step, has_changed};
 use crate::history::{End, Function, History, Operation, Place, forms};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, KeyChange, KeyChanges, Query, Range, RangeContent, Ttl};
 
 /// The list of one watch.
@@ -103,6 +104,14 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
             return Err(format!(
                 "a watch after revision {after} leaves out the change of {key} at revision {revision}"
             ));
+        }
+
+        // The revision of a prefix delete has all of its keys, or as many as a transaction can have.
+        if let Some(deleted) = ordered.deed.deleted
+            && keys.keys().all(|key| reported.range.contains(key))
+            && (keys.keys().filter(|key| is_reported(key)).count() as u64) < deleted.min(ACTIONS_MAX as u64)
+        {
+            return Err(format!("a watch after revision {after} leaves out keys that revision {revision} has deleted"));
         }
 
         let mut of_revision = reported

@@ -3,9 +3,9 @@
 //! The actions run against the store and the changes of the actions before them. The store itself changes only at the
 //! end (`Store::commit_all`), after the client's record has reserved space for the answer.
 //!
-//! `transactions-are-whole`: If a write of a key fails, the transaction changes nothing. *Else* a transfer could lose money.
-//! A failed `get`, `grant`, `keep_alive` or `revoke` rolls nothing back, because locks and bulk renewals expect these to fail
-//! harmlessly. Entries from before version 8 keep their other writes, as they did when they ran.
+//! `transactions-are-whole`: If an action fails, the transaction changes nothing, unless its branch [`tolerates_failures`].
+//! *Else* a transfer could lose money, or a worker commit after its lease has ended. Old entries replay as they ran: version 8
+//! rolls back only for a write of a key, and earlier ones never do.
 //!
 //! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
 //! removes or overwrites that value. *Else* "get, then delete" would destroy a value that no client has seen.
@@ -25,7 +25,9 @@ use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::{Refusal, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX, Versioned};
-use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, TXN_BYTES_MAX, Ttl};
+use synod_proto::kv::txn::{
+    ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, TXN_BYTES_MAX, Ttl, tolerates_failures,
+};
 use synod_proto::kv::{decimal, lock};
 
 /// Upper bound on the encoded size of an action's answer without the value of a `get`.
@@ -100,7 +102,8 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
                 && clock.has_whole_txns
                 && action.writes_key()
             {
-                return Ok(run.roll_back(actions.len(), error));
+                let (index, error) = run.fatal_failure(actions, &answers).unwrap_or((run.index, error));
+                return Ok(run.roll_back(actions.len(), index, error));
             }
 
             // A transaction must not destroy a value that one of its `get`s could not return.
@@ -117,15 +120,31 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
         }
     }
 
+    if let Some((index, error)) = run.fatal_failure(actions, &answers) {
+        return Ok(run.roll_back(actions.len(), index, error));
+    }
     Ok((answers, run.changes))
 }
 
 impl<'a> Run<'_, 'a> {
-    /// The answers of `count` actions, of which the current one has failed with `error`, and no changes.
+    /// The place and error of the first failure among `answers`, if the transaction must be rolled back for it. Reads alone
+    /// have nothing to roll back, and a transaction of them gets the same answers without an entry.
+    #[inline]
+    fn fatal_failure<B: AsRef<[u8]>>(
+        &self,
+        actions: &[Action<B>],
+        answers: &[ActionAnswer],
+    ) -> Option<(usize, ActionError)> {
+        let first = answers.iter().enumerate().find_map(|(index, answer)| Some((index, answer.own_error()?)))?;
+        let is_fatal = self.clock.has_strict_txns && !self.only_reads && !tolerates_failures(actions);
+        is_fatal.then_some(first)
+    }
+
+    /// The answers of `count` actions, of which the one at `index` has failed with `error`, and no changes.
     #[cold]
-    fn roll_back(self, count: usize, error: ActionError) -> (Vec<ActionAnswer>, Changes<'a>) {
+    fn roll_back(self, count: usize, index: usize, error: ActionError) -> (Vec<ActionAnswer>, Changes<'a>) {
         let mut answers = vec![ActionAnswer::Failed(ActionError::RolledBack); count];
-        answers[self.index] = ActionAnswer::Failed(error);
+        answers[index] = ActionAnswer::Failed(error);
         (answers, self.changes.discard(self.store))
     }
 
