@@ -91,7 +91,7 @@ fn txn(id: OpId, rng: &mut Rng) -> Txn {
         conditions.clear();
         then.push(action(id, rng));
     }
-    named(Txn { conditions, then, otherwise }, id)
+    named(Txn { conditions, then, otherwise, is_divisible: false }, id)
 }
 
 /// Adds a last action that names the transaction, and runs only if the conditions do not hold.
@@ -143,6 +143,7 @@ fn range(rng: &mut Rng) -> Range {
         limit: rng.u32(0..6),
         content: [RangeContent::Values, RangeContent::Keys, RangeContent::Count][rng.usize(0..3)],
         reverse: rng.bool(),
+        reports_emptied: false,
     }
 }
 

@@ -55,6 +55,7 @@ pub(crate) fn txn(value: &Value) -> Option<Txn> {
         conditions: items(object.get("if"), condition)?,
         then: items(object.get("then"), action)?,
         otherwise: items(object.get("else"), action)?,
+        is_divisible: false,
     })
 }
 
@@ -313,6 +314,7 @@ fn range(value: &Value) -> Option<Range> {
             Some(_) => return None,
         },
         reverse: value.get("reverse") == Some(&Value::Bool(true)),
+        reports_emptied: false,
     })
 }
 
@@ -401,6 +403,7 @@ pub(crate) fn changes(value: &Value) -> Option<KeyChanges> {
         revision: value.get("revision")?.as_u64()?,
         age_ms: 0,
         changes: items(Some(value.get("changes")?), change)?,
+        ..KeyChanges::default()
     })
 }
 

@@ -43,6 +43,7 @@ fn put_or_get() -> Op {
         conditions: vec![Condition { key: color(), test: Test::Absent }],
         then: vec![Action::Put { key: color(), value: bytes("blue"), ttl: Ttl::After(30_000) }],
         otherwise: vec![Action::Get { key: color() }],
+        is_divisible: false,
     }))
 }
 
@@ -68,6 +69,7 @@ fn txn_of_all() -> Op {
             Action::SetRange { key: key(), offset: 2, part: bytes("9") },
         ],
         otherwise: vec![Action::Put { key: key(), value: bytes("7"), ttl: Ttl::Keep }],
+        is_divisible: false,
     }))
 }
 
@@ -137,6 +139,7 @@ fn replies() -> Vec<(&'static str, u64, Reply)> {
         revision: 17,
         age_ms: 4,
         changes: vec![change(15, "color", Some(bytes("blue"))), change(17, "cost", None)],
+        ..KeyChanges::default()
     };
     let to_watch = |served| Reply { outcome: Outcome::Done(served), leader: None };
     let too_late = Outcome::NotDone { code: Code::TooLate, retry_after_ms: 0, detail: String::new(), cause: None };
