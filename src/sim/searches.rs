@@ -22,7 +22,7 @@ pub enum Search {
     FullDisks,
     /// [`fields`]: the TTL of a hash field has the guarantees of a key's.
     Fields,
-    /// [`flushes`]: a flush is atomic, whatever meets the removal of its keys.
+    /// [`flushes`]: a flush or a prefix delete is atomic, whatever meets the removal of its keys.
     Flushes,
 }
 

@@ -1,4 +1,4 @@
-//! Flushes under faults.
+//! Flushes, prefix deletes and large writes under faults.
 
 use synod_sim::scenario::flushes::{self, Reached};
 use synod_sim::searches::Search;
@@ -12,8 +12,18 @@ fn flushes_are_atomic_under_faults() {
     }));
     eprintln!("{reached:#?}");
 
-    let events: [fn(&Reached) -> u64; 5] =
-        [|run| run.flushes, |run| run.leaders, |run| run.writes, |run| run.crashes, |run| run.snapshots];
+    let events: [fn(&Reached) -> u64; 10] = [
+        |run| run.flushes,
+        |run| run.leaders,
+        |run| run.writes,
+        |run| run.large_deletes,
+        |run| run.small_deletes,
+        |run| run.inner_flushes,
+        |run| run.large_writes,
+        |run| run.crashes,
+        |run| run.snapshots - run.snapshots_with_deletes,
+        |run| run.snapshots_with_deletes,
+    ];
     for event in events {
         assert!(reached.iter().any(|run| event(run) > 0), "an event has met no removal");
     }

@@ -10,11 +10,11 @@ use synod_proto::wire::{RequestOp, Served};
 impl Client {
     /// Runs a transaction: conditions, and one of two lists of actions.
     ///
-    /// A `get` or an action on a lease that fails answers [`Failed`](synod_proto::kv::ActionAnswer::Failed), and the other
-    /// actions still run.
+    /// A branch of only renewals, or only revocations, runs each on its own. One that fails then answers
+    /// [`Failed`](synod_proto::kv::ActionAnswer::Failed).
     ///
     /// # Errors
-    /// [`Error`] says whether it may have been done. If a write of a key fails, the transaction changes nothing, and the cause
+    /// [`Error`] says whether it may have been done. If any other action fails, the transaction changes nothing, and the cause
     /// is [`Rejected`](crate::Cause::Rejected).
     pub fn txn(&mut self, txn: Txn) -> Result<TxnDone, Error> {
         let writes = KeyWrites::of(&txn);

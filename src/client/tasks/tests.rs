@@ -256,7 +256,7 @@ fn a_count_is_exact_at_its_revision() {
 }
 
 #[test]
-fn a_range_is_deleted_in_transactions() {
+fn prefix_is_deleted_in_transactions_if_the_cluster_cannot_do_better() {
     let mut log = ClientLog::new();
     for number in 0..2_500 {
         log.write(put_of(format!("tmp/{number}"), "v"));
@@ -266,9 +266,21 @@ fn a_range_is_deleted_in_transactions() {
     let mut cluster = Cluster::new(1, 0);
     cluster.log = log;
     let mut removal = Removal::new(Range::of_prefix("tmp/"));
+    assert_eq!(removal.next_op(), Some(RequestOp::Write(Op::DelPrefix { prefix: "tmp/".into() })));
+    assert!(!removal.on_refused(Code::Forbidden) && removal.on_refused(Code::NotSupported));
+
     cluster.run(&mut removal).expect("it ends");
     assert_eq!((removal.removed(), cluster.log.state.keys()), (2_500, 1));
-    assert_eq!(cluster.log.state.revision() - before, 3, "one revision for each transaction");
+    assert_eq!(removal.revisions(), [before + 1, before + 2, before + 3]);
+}
+
+#[test]
+fn only_a_whole_prefix_is_one_write() {
+    let is_one_write = |range| Removal::new(range).next_op().is_some_and(|op| op.write().is_some());
+    assert!(is_one_write(Range::default()));
+    assert!(!is_one_write(Range { limit: 5, ..Range::of_prefix("a/") }));
+    assert!(!is_one_write(Range { start: "a".into(), ..Range::default() }));
+    assert!(!is_one_write(Range::of_key("a")));
 }
 
 #[test]

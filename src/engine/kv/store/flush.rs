@@ -15,6 +15,7 @@ use crate::kv::data::item::Flush;
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::key::Key;
 use crate::kv::tables::ordered_map::Keyed;
+use bytes::Bytes;
 use either::Either;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};
@@ -35,6 +36,15 @@ impl Store {
             self.totals.databases[usize::from(flush.db)] = KeyCount::default();
             self.flushes.count_flushed(Some(flush.db), flush.keys);
             self.flushes.begin_flush(flush, BTreeSet::new(), self.history.oldest(self.revision));
+            self.note_emptied(&Scope::Database(flush.db));
+        }
+    }
+
+    /// Tells watches that all keys of `scope` are absent from the next revision on.
+    pub(super) fn note_emptied(&mut self, scope: &Scope) {
+        for (start, end) in scope.ranges() {
+            let [start, end] = [start, end.unwrap_or_default()].map(Bytes::copy_from_slice);
+            self.recent.note_emptied(self.revision + 1, start, end);
         }
     }
 
@@ -61,21 +71,15 @@ impl Store {
         }
     }
 
-    /// The effects have left out only the keys that were due, so these are flushed now.
     fn record_flush(&mut self, flush: Flush) {
         let scope = Scope::Database(flush.db);
-        let mut newer = BTreeSet::new();
-        let mut left = KeyCount::default();
-        for (_, stored) in scope.bounds_from(b"").flat_map(|bounds| self.unflushed_range(bounds)) {
-            if stored.version() > flush.revision {
-                newer.insert(stored.to_key());
-            } else {
-                left.add(stored);
-            }
-        }
+        let stored = scope.bounds_from(b"").flat_map(|bounds| self.unflushed_range(bounds)).map(|(_, stored)| stored);
+        let (newer, left): (Vec<_>, Vec<_>) = stored.partition(|stored| stored.version() > flush.revision);
+        let newer = newer.into_iter().map(Stored::to_key).collect();
 
-        self.totals.databases[usize::from(flush.db)].subtract(left);
-        self.flushes.count_flushed(Some(flush.db), left.keys);
+        // The program has not seen the keys that were due, so its effects have left them out.
+        let left = Vec::from_iter(left.into_iter().map(Stored::to_key));
+        self.remove_in_revisions(&left, u64::MAX);
         self.flushes.begin_flush(flush, newer, self.history.oldest(self.revision));
     }
 

@@ -109,13 +109,6 @@ impl Flushes {
             || self.deletes_since(version).take_while(|delete| delete.revision < revision).any(|delete| delete.has(key))
     }
 
-    /// Whether a flush or a large prefix delete has included `key` after `revision`, which the history must reach.
-    pub(in crate::kv) fn has_flushed_after(&self, key: &[u8], revision: u64) -> bool {
-        let last_flush = databases::owner(key).and_then(|db| self.record(db));
-        last_flush.is_some_and(|flush| flush.revision >= revision)
-            || self.deletes_since(revision).any(|delete| delete.has(key))
-    }
-
     /// The revision before the first flush of the database of `key` that came after `revision`.
     fn first_flush_since(&self, key: &[u8], revision: u64) -> Option<u64> {
         let recent = self.recent.get(&databases::owner(key)?)?;

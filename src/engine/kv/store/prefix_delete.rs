@@ -95,6 +95,7 @@ impl Store {
             self.flushes.count_flushed(None, census.ownerless_keys);
 
             let mark = self.calendar.mark_write();
+            self.note_emptied(&Scope::of_prefix(prefix.clone()));
             let delete = PrefixDelete { prefix, revision: self.revision, keys: census.unflushed_keys(), mark };
             self.flushes.begin_delete(delete, census.stored_keys, self.history.oldest(self.revision));
         }

@@ -15,7 +15,7 @@ const ALL: u16 = u16::MAX;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A store whose database 0 has the keys `k0000`, `k0001` and so on.
-fn with_keys(count: usize) -> Programs {
+pub(super) fn with_keys(count: usize) -> Programs {
     let mut log = Programs::new();
     log.state.raise_version(Capability::Flushes.version());
     log.state.set_history_budget(HISTORY_BYTES);
@@ -26,14 +26,14 @@ fn with_keys(count: usize) -> Programs {
     log
 }
 
-fn txn(log: &mut Programs, actions: impl IntoIterator<Item = Action>) -> Vec<ActionAnswer> {
+pub(super) fn txn(log: &mut Programs, actions: impl IntoIterator<Item = Action>) -> Vec<ActionAnswer> {
     match log.write(Op::Txn(Box::new(Txn::default().then(actions)))).answer {
         Answer::Txn(answer) => answer.answers,
         other => panic!("{other:?}"),
     }
 }
 
-fn flush(log: &mut Programs, databases: u16) {
+pub(super) fn flush(log: &mut Programs, databases: u16) {
     log.run(|view| view.emit(Effect::Flush { databases }).unwrap());
 }
 
@@ -46,7 +46,7 @@ fn flush_op(log: &Programs) -> Op {
 }
 
 /// Applies one entry with these writes, each by a user and a client of its own.
-fn entry_by(log: &mut Programs, writes: Vec<(&str, Op)>) -> Vec<Applied> {
+pub(super) fn entry_by(log: &mut Programs, writes: Vec<(&str, Op)>) -> Vec<Applied> {
     let slot = log.state.applied().next();
     let authors = writes.iter().map(|(user, _)| log.state.author(user)).collect();
     let commands = Vec::from_iter(writes.into_iter().zip(100..).map(|((_, op), id)| {
@@ -60,7 +60,7 @@ fn entry_by(log: &mut Programs, writes: Vec<(&str, Op)>) -> Vec<Applied> {
     applied
 }
 
-fn finish_removal(log: &mut Programs) {
+pub(super) fn finish_removal(log: &mut Programs) {
     while log.state.has_flushed_keys() {
         log.entry(&[]);
         assert_eq!(wrong_index(&log.state), None);
@@ -68,13 +68,13 @@ fn finish_removal(log: &mut Programs) {
 }
 
 /// The keys of the first page, which must be the only one.
-fn listed(state: &State, query: impl Into<Query>) -> Vec<String> {
+pub(super) fn listed(state: &State, query: impl Into<Query>) -> Vec<String> {
     let page = state.query(&query.into(), state.log_time());
     assert_eq!(page.next, None);
     page.entries.iter().map(|entry| entry.key.escape_ascii().to_string()).collect()
 }
 
-fn all_keys(state: &State) -> Vec<String> {
+pub(super) fn all_keys(state: &State) -> Vec<String> {
     listed(state, Query::Range(Range::default()))
 }
 
@@ -281,6 +281,50 @@ fn record_describes_the_last_flush_of_any_keys() {
     assert!(revision >= written && log.state.get(b"new").is_none());
     assert_eq!((previous_revision, keys, mark.unix_ms()), (first, 1, UNIX_MS));
     assert_eq!(log.state.last_flushes().count(), 1, "the other databases had no keys");
+}
+
+/// What a transaction does that flushes database 0, and then sets `k0001`.
+fn flush_in_transaction(view: &mut dyn View, keys: usize) {
+    view.emit(Effect::FlushRecord { databases: 1 }).unwrap();
+    for number in 0..keys {
+        view.emit(Effect::Remove { key: format!("k{number:04}").as_bytes() }).unwrap();
+    }
+    view.emit(Effect::Put { key: b"k0001", value: b"new", deadline: Deadline::Never }).unwrap();
+}
+
+#[test]
+fn flush_in_a_transaction_is_recorded() {
+    let mut log = with_keys(1_500);
+    let before = log.state.revision();
+    log.run(|view| flush_in_transaction(view, 1_500));
+
+    let Flush { db, revision, keys, .. } = last_flush(&log);
+    assert_eq!((db, revision, keys), (0, before, 1_500));
+    assert_eq!((all_keys(&log.state), wrong_index(&log.state)), (vec!["k0001".into()], None));
+    assert!(!log.state.has_flushed_keys());
+}
+
+#[test]
+fn flush_in_a_transaction_spares_its_later_writes_among_flushed_keys() {
+    let mut log = with_keys(3_000);
+    flush(&mut log, 1);
+    log.write(put("k0000", "between"));
+    log.run(|view| flush_in_transaction(view, 1));
+
+    assert!(log.state.has_flushed_keys());
+    assert_eq!((last_flush(&log).keys, wrong_index(&log.state)), (1, None));
+    finish_removal(&mut log);
+    assert_eq!(all_keys(&log.state), ["k0001"]);
+}
+
+#[test]
+fn flush_in_a_transaction_follows_no_write_of_its_program() {
+    let log = with_keys(1);
+    let mut view = log.view();
+    view.emit(Effect::Put { key: b"a", value: b"1", deadline: Deadline::Never }).unwrap();
+    view.end_unit().unwrap();
+    view.begin_unit().unwrap();
+    assert_eq!(view.emit(Effect::FlushRecord { databases: 1 }), Err(Stop::Later));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::Reader;
 
 const WHOLE: u16 = Capability::WholeTransactions.version();
+const STRICT: u16 = Capability::StrictTransactions.version();
 
 fn grant(lease: impl Into<Bytes>, ttl_ms: u64) -> Action {
     Action::grant(lease, Duration::from_millis(ttl_ms))
@@ -463,7 +464,41 @@ fn failed_write_keeps_the_others_before_version_8() {
 }
 
 #[test]
-fn failed_read_or_lease_action_rolls_nothing_back() {
+fn failed_read_or_lease_action_rolls_back() {
+    let failures = [
+        (Action::get("large"), ActionError::TooLarge),
+        (grant("l", 100), ActionError::LeaseExists),
+        (Action::keep_alive("m"), ActionError::NoLease),
+        (Action::revoke("m"), ActionError::NoLease),
+        // The lease of a lock guards other keys like any lease.
+        (Action::keep_alive("lock/job/1"), ActionError::NoLease),
+    ];
+    for (failing, error) in failures {
+        let mut log = with_lock(STRICT);
+        log.write(testing::put_of("large", vec![0; 2 << 20]));
+        let before = (log.state.revision(), log.state.store().content());
+
+        let answers = run(&mut log, [Action::del("a"), failing, grant("n", 100)]);
+        assert_eq!(answers, [ActionError::RolledBack, error, ActionError::RolledBack].map(Failed));
+        assert_eq!((log.state.revision(), log.state.store().content()), before, "{error}");
+    }
+}
+
+#[test]
+fn renewals_revocations_and_actions_of_a_lock_fail_alone() {
+    let mut log = with_lock(STRICT);
+    let gone = Failed(ActionError::NoLease);
+    assert_eq!(run(&mut log, ["m", "l"].map(Action::keep_alive)), [gone.clone(), Number(100)]);
+    assert_eq!(run(&mut log, ["m", "l"].map(Action::revoke)), [gone.clone(), Number(2)]);
+
+    let lease = "lock/job/1";
+    run(&mut log, [grant(lease, 100)]);
+    let take = [Action::revoke("lock-queue/job/1"), grant(lease, 100), attached("lock/job", lease)];
+    assert_eq!(run(&mut log, take), [gone, Failed(ActionError::LeaseExists), Done]);
+}
+
+#[test]
+fn failed_read_or_lease_action_rolls_nothing_back_in_version_8() {
     let mut log = with_lock(WHOLE);
     log.write(testing::put_of("large", vec![0; 2 << 20]));
     let failing = [Action::get("large"), grant("l", 100), Action::keep_alive("m"), Action::revoke("m")];

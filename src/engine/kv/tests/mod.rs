@@ -8,6 +8,7 @@ mod history;
 mod large_strings;
 mod leases;
 mod model;
+mod prefix_deletes;
 mod programs;
 mod serial;
 mod users;

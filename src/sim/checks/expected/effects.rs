@@ -37,8 +37,6 @@ impl Expected {
 
         if flushed != 0 {
             self.flush(flushed);
-        }
-        if flushed | recorded != 0 {
             self.delete_flushed(later);
         }
         effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)

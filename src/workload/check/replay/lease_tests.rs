@@ -97,6 +97,23 @@ fn failed_write_must_leave_nothing_from_version_8_on() {
 }
 
 #[test]
+fn failed_renewal_must_leave_nothing_from_version_9_on() {
+    let gone = r#"{"failed": "no_lease"}"#;
+    // Each case says whether it is possible before version 9, and from then on.
+    for (line, is_possible) in [
+        (format!(r#"1 4 2 | txn lease keep-alive M; del a | {gone}, {{"failed": "rolled_back"}}"#), [true, true]),
+        (format!(r#"1 4 3 | txn lease keep-alive M; del a | {gone}, "done""#), [true, false]),
+        (format!(r#"1 4 2 | txn lease keep-alive M; lease keep-alive L | {gone}, {{"number": 10000}}"#), [true, true]),
+    ] {
+        let outcomes = [None, Some(0)].map(|strict_txns_from| {
+            let history = History { strict_txns_from, ..history_of(&line) };
+            replay(&history, &|| false).0 == Outcome::Explained
+        });
+        assert_eq!(outcomes, is_possible, "{line}");
+    }
+}
+
+#[test]
 fn a_lease_may_end_when_it_is_due_or_revoked() {
     for lines in [
         r#" 8 4 2 | get a b | "a", "b"
