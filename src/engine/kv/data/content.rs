@@ -151,6 +151,7 @@ impl DataParts {
             ItemRef::LastChange { unix_ms } => of_last_change(unix_ms),
             ItemRef::Flush(flush) => of_flush(flush),
             ItemRef::PrefixDelete(delete) => of_prefix_delete(delete),
+            ItemRef::ClusterConfig(stored) => crate::kv::digest::of_encoded(stored),
             ItemRef::Mark(mark) => {
                 self.mark = mark;
                 0

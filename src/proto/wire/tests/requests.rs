@@ -172,6 +172,7 @@ pub(super) fn request() -> BoxedStrategy<Request> {
         1 => (query(), slot()).prop_map(|(query, at_least)| RequestOp::QueryStale { query, at_least }),
         1 => select(vec![RequestOp::Status, RequestOp::FinishUpgrade, RequestOp::Nodes]),
         1 => members::request().prop_map(|request| RequestOp::Members(Box::new(request))),
+        1 => super::cluster_config::request().prop_map(|request| RequestOp::ClusterConfig(Box::new(request))),
         1 => members::init().prop_map(|request| RequestOp::Init(Box::new(request))),
         1 => (range(), any::<bool>(), count()).prop_map(|(range, reports_emptied, after)| RequestOp::Watch {
             range: Range { reports_emptied, ..range },
@@ -291,6 +292,7 @@ fn served() -> BoxedStrategy<Served> {
         1 => ".{0,50}".prop_map(Served::Status),
         1 => node_list().prop_map(Served::Nodes),
         1 => members::view().prop_map(|view| Served::Members(Box::new(view))),
+        1 => super::cluster_config::stored().prop_map(|stored| Served::ClusterConfig(stored.into())),
         1 => key_changes().prop_map(Served::Changes),
         1 => count().prop_map(|after| Served::Compacted { after }),
         1 => Just(Served::Unwatched),
