@@ -87,9 +87,16 @@ def test_try_lock_keeps_no_place(start):
     assert seen[1].body["keep_place"] is False
 
 
-def test_partly_deleted_prefix_is_unknown(start):
+def test_prefix_is_deleted_in_one_request(start):
+    with scripted(response({"count": 5000, "revision": 1})) as (url, seen):
+        assert start(url)("delete_prefix", "k") == 5000
+    assert len(seen) == 1
+
+
+@pytest.mark.parametrize(("status", "code"), [(400, "bad_request"), (501, "not_supported")])
+def test_prefix_that_version_8_has_partly_deleted_is_unknown(start, status, code):
     page = response({"entries": [{"key": "k1", "version": 1}], "next": "k2", "revision": 1})
-    with scripted(page, done(), refusal(403, "forbidden")) as (url, _):
+    with scripted(refusal(status, code), page, done(), refusal(403, "forbidden")) as (url, _):
         assert start(url)("delete_prefix", "k") == failure("unknown", "forbidden")
 
 

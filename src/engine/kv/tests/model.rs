@@ -211,6 +211,7 @@ fn any_txn() -> impl Strategy<Value = Txn> {
         conditions,
         then,
         otherwise,
+        is_divisible: false,
     })
 }
 

@@ -396,7 +396,7 @@ fn the_store_passes_whatever_its_clients_do_with_leases() {
         let history = Clients::history(seed);
         let found = replay(&history, &|| false).0;
         assert_eq!(found, Outcome::Explained, "seed {seed}\n{}", tests::text(&history));
-        let deeds = history.operations.iter().filter_map(|operation| steps::deed(operation, false));
+        let deeds = history.operations.iter().filter_map(|operation| steps::deed(operation, &history));
         let sightings = deeds.flat_map(|(deed, ..)| deed.sightings);
         revoked_keys +=
             sightings.filter(|sighting| matches!(sighting.event, steps::Event::Revoked { keys: 1.. })).count();
