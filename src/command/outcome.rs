@@ -97,7 +97,7 @@ impl AnswerKind {
             Served::Done(done) => match done.answer {
                 Answer::Opened { .. } => AnswerKind::Opened,
                 Answer::Closed => AnswerKind::Closed,
-                Answer::Written { .. } => AnswerKind::Written,
+                Answer::Written { .. } | Answer::Deleted { .. } => AnswerKind::Written,
                 Answer::Exists { .. } => AnswerKind::Exists,
                 Answer::NotFound => AnswerKind::NotFound,
                 Answer::CasFailed { .. } => AnswerKind::CasFailed,
@@ -110,7 +110,7 @@ impl AnswerKind {
             Served::StaleDone { .. } | Served::ReplyPart { .. } | Served::NextPart { .. } => AnswerKind::Page,
             Served::Stale { found: Some(_), .. } => AnswerKind::Found,
             Served::Stale { found: None, .. } => AnswerKind::NotFound,
-            Served::Status(_) => AnswerKind::Status,
+            Served::Status(_) | Served::ClusterConfig(_) => AnswerKind::Status,
             Served::Nodes(_) | Served::Members(_) => AnswerKind::Nodes,
             Served::Changes(_) => AnswerKind::Changes,
             Served::Compacted { .. } => AnswerKind::Compacted,

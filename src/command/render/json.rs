@@ -92,6 +92,9 @@ pub fn json(served: &Served) -> Value {
         Served::Members(view) => {
             object.insert("config".into(), view.config.into());
         }
+        Served::ClusterConfig(stored) => {
+            object.insert("config_slot".into(), stored.slot.0.into());
+        }
         Served::Changes(changes) => {
             object.insert("revision".into(), changes.revision.into());
             object.insert("changes".into(), changes.changes.iter().map(change_json).collect());
@@ -167,6 +170,9 @@ fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
             object.insert("answers".into(), answer.answers.iter().map(action_json).collect());
         }
         Answer::Page(page) => put_page(object, page, |entry| entry_json(entry, true)),
+        Answer::Deleted { keys } => {
+            object.insert("count".into(), (*keys).into());
+        }
         Answer::Never | Answer::ReplyLost => {}
         Answer::Program(reply) => put_bytes(object, "reply", reply),
         Answer::Elements(page) => {

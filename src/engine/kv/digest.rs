@@ -116,7 +116,7 @@ impl Digest {
     /// Adds a `Config` entry.
     pub(crate) fn configuration(&mut self, next: &Configuration, takes_effect: bool) {
         self.word(u64::MAX - 6);
-        self.word(of_configuration(next));
+        self.word(of_encoded(next));
         self.word(takes_effect.into());
     }
 
@@ -203,6 +203,7 @@ impl Digest {
             Answer::Never => 22,
             Answer::Version(_) => 23,
             Answer::Program(_) => 24,
+            Answer::Deleted { .. } => 28,
             Answer::ReplyLost => 25,
             Answer::Elements(_) => 26, // only reads have this answer
         });
@@ -212,6 +213,9 @@ impl Digest {
         if let Some(Versioned { created, version, .. }) = done.answer.carried() {
             self.word(*created);
             self.word(*version);
+        }
+        if let Answer::Deleted { keys } = done.answer {
+            self.word(keys);
         }
         if let Answer::Txn(answer) = &done.answer {
             self.txn_answer(answer);
@@ -363,6 +367,10 @@ impl Digest {
                 self.word(6);
                 self.txn(txn);
             }
+            Op::DelPrefix { prefix } => {
+                self.word(12);
+                self.bytes(prefix.as_ref());
+            }
             Op::Settle | Op::Release => self.word(7),
             Op::Load(load) => {
                 self.word(10 | u64::from(load.if_absent) << 8 | u64::from(load.kind) << 16);
@@ -398,12 +406,16 @@ pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
     digest.value()
 }
 
-/// The part of a configuration.
-pub(crate) fn of_configuration(configuration: &Configuration) -> u64 {
+/// The part of something that is hashed as it is encoded, such as a configuration.
+pub(crate) fn of_encoded(value: &impl Field) -> u64 {
     let mut encoded = Vec::new();
-    configuration.put(&mut bytes::Writer::new(&mut encoded));
+    value.put(&mut bytes::Writer::new(&mut encoded));
+    of_bytes(&encoded)
+}
+
+pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
     let mut digest = Digest::default();
-    digest.bytes(&encoded);
+    digest.bytes(bytes);
     digest.value()
 }
 

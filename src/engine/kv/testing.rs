@@ -98,7 +98,7 @@ impl ClientLog {
 
     /// Applies the change to this version of the protocol.
     pub fn upgrade(&mut self, version: u16) {
-        self.apply::<Bytes>(&EntryContent::Version(version));
+        self.apply::<Bytes>(&EntryContent::Version(version, None));
     }
 
     /// Keeps no old values, and as few recent changes as the smallest node.
@@ -275,6 +275,7 @@ pub fn with_previous(mut op: Op) -> Op {
         | Op::Txn(_)
         | Op::Settle
         | Op::Release
+        | Op::DelPrefix { .. }
         | Op::Program(_)
         | Op::Effects(_)
         | Op::Load(_)

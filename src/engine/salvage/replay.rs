@@ -187,12 +187,24 @@ fn date_of(content: &EntryContent<&[u8]>) -> u64 {
     match content {
         EntryContent::Commands { unix_ms, .. } => unix_ms.unwrap_or(0),
         EntryContent::Authored { unix_ms, .. } => *unix_ms,
-        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => 0,
+        EntryContent::Version(..)
+        | EntryContent::Config(_)
+        | EntryContent::Part(_)
+        | EntryContent::Grace(_)
+        | EntryContent::ClusterConfig(_) => 0,
     }
 }
 
 /// What was in force when an entry was made. The snapshot format of an older version could not hold its data.
 fn implied_capability(stamp: Stamp, content: &EntryContent<&[u8]>) -> Capability {
+    let needs_prefix_deletes = |op: &Op<&[u8]>| match op {
+        Op::Effects(effects) => effects.iter().any(|effect| matches!(effect, Effect::FlushRecord { .. })),
+        _ => matches!(op, Op::DelPrefix { .. }),
+    };
+    if content.commands().iter().any(|command| needs_prefix_deletes(&command.op)) {
+        return Capability::PrefixDeletes;
+    }
+
     let is_flush = |effect| matches!(effect, Effect::Flush { .. });
     let mut ops = content.commands().iter().map(|command| &command.op);
     if ops.any(|op| matches!(op, Op::Effects(effects) if effects.iter().any(is_flush))) {
@@ -201,6 +213,7 @@ fn implied_capability(stamp: Stamp, content: &EntryContent<&[u8]>) -> Capability
 
     match content {
         EntryContent::Grace(_) => Capability::LeaseGrace,
+        EntryContent::ClusterConfig(_) => Capability::ClusterConfig,
         EntryContent::Authored { .. } => Capability::Authors,
         EntryContent::Part(_) => Capability::Chains,
         _ if stamp.ballot != Ballot::ZERO => Capability::Timeline,

@@ -7,6 +7,7 @@ use super::effect::Effects;
 use super::elements::{ElementPage, LeaderLoad, Load};
 use super::query::Page;
 use super::txn::{Test, Txn, TxnAnswer};
+use crate::cluster_config::ClusterConfig;
 use crate::versions::Capability;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -101,8 +102,8 @@ pub enum EntryContent<B = Bytes> {
         /// The commands.
         commands: Vec<Command<B>>,
     },
-    /// The version of the protocol that is in force from here on.
-    Version(u16),
+    /// The version of the protocol that is in force from here on. Version 9 brings the first users and settings.
+    Version(u16, Option<Arc<ClusterConfig>>),
     /// The next configuration of members.
     Config(Arc<Configuration>),
     /// Version 4: a part of a batch that is too large for one entry.
@@ -118,6 +119,8 @@ pub enum EntryContent<B = Bytes> {
     },
     /// Version 9: more time for the leases that an outage would end.
     Grace(Grace),
+    /// Version 9: the next users and settings.
+    ClusterConfig(Arc<ClusterConfig>),
 }
 
 /// The end of an outage. Short leases that are about to end start their TTL again.
@@ -159,7 +162,11 @@ impl<B> EntryContent<B> {
     pub fn commands(&self) -> &[Command<B>] {
         match self {
             EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => commands,
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => &[],
+            EntryContent::Version(..)
+            | EntryContent::Config(_)
+            | EntryContent::Part(_)
+            | EntryContent::Grace(_)
+            | EntryContent::ClusterConfig(_) => &[],
         }
     }
 
@@ -176,7 +183,11 @@ impl<B> EntryContent<B> {
         match self {
             EntryContent::Commands { unix_ms, .. } => *unix_ms,
             EntryContent::Authored { unix_ms, .. } => Some(*unix_ms),
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => None,
+            EntryContent::Version(..)
+            | EntryContent::Config(_)
+            | EntryContent::Part(_)
+            | EntryContent::Grace(_)
+            | EntryContent::ClusterConfig(_) => None,
         }
     }
 }
@@ -228,6 +239,11 @@ pub enum Op<B = Bytes> {
     Effects(Effects<B>),
     /// Version 3: adds elements to a collection.
     Load(Box<Load<B>>),
+    /// Version 9: removes all keys that begin with `prefix`, at one point and with one revision.
+    DelPrefix {
+        /// 0..=[`KEY_BYTES_MAX`] bytes. All keys begin with the empty prefix.
+        prefix: B,
+    },
     /// Version 2: frees the client's cached replies below its low mark. It is applied as a settle that comes too late, so it
     /// caches no reply, uses no number and creates no record. Nodes send one for their local clients.
     Release,
@@ -311,6 +327,11 @@ pub enum Answer {
     ReplyLost,
     /// Elements of a collection.
     Elements(Box<ElementPage>),
+    /// The answer of [`Op::DelPrefix`].
+    Deleted {
+        /// The number of keys that had the prefix. If it is 0, the delete has taken no revision.
+        keys: u64,
+    },
 }
 
 /// Why a command was refused when it was applied. The command had no effect. The refusal is not cached, so it describes
@@ -322,7 +343,7 @@ pub enum Refusal {
     SessionExpired,
     /// The number is below the session's low mark: its reply is no longer cached, and it never runs again.
     NumberForgotten,
-    /// The command would exceed a limit of the session.
+    /// The command would exceed a limit of the session, or too many large prefix deletes are unfinished.
     Busy,
     /// The client has used the number for another write.
     NumberReused,
@@ -415,6 +436,7 @@ impl Answer {
             | Answer::Version(_)
             | Answer::Program(_)
             | Answer::ReplyLost
+            | Answer::Deleted { .. }
             | Answer::Elements(_) => None,
         }
     }

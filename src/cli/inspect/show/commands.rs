@@ -20,6 +20,7 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         EntryKind::Version => "version".to_owned(),
         EntryKind::Part => "part".to_owned(),
         EntryKind::Grace => "grace".to_owned(),
+        EntryKind::ClusterConfig => "users_and_settings".to_owned(),
         EntryKind::Unknown(byte) => format!("unknown {byte}"),
     };
 
@@ -48,7 +49,7 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
                 fields.insert("commands".into(), commands.into());
             }
         }
-        Ok((_, EntryContent::Version(version))) => {
+        Ok((_, EntryContent::Version(version, _))) => {
             fields.insert("protocol".into(), version.into());
         }
         Ok((stamp, EntryContent::Config(next))) => {
@@ -59,6 +60,9 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
             fields.insert("created_at".into(), stamp.ballot.to_string().into());
             fields.insert("first_slot".into(), part.first.0.into());
             fields.insert("last_slot".into(), part.last.0.into());
+        }
+        Ok((stamp, EntryContent::ClusterConfig(_))) => {
+            fields.insert("created_at".into(), stamp.ballot.to_string().into());
         }
         Ok((stamp, EntryContent::Grace(grace))) => {
             fields.insert("created_at".into(), stamp.ballot.to_string().into());
@@ -111,6 +115,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
 
     match of {
         Op::Open | Op::Close | Op::Settle | Op::Release | Op::LeaderLoad(_) => {}
+        Op::DelPrefix { prefix } => put_bytes(&mut fields, "prefix", prefix.as_ref()),
         Op::Program(program) => put_bytes(&mut fields, "program", program.as_ref()),
         Op::Effects(effects) => {
             fields.insert("base".into(), effects.base.0.into());
@@ -225,6 +230,7 @@ fn effect(of: Effect<'_>) -> Value {
             ("shard_publish", vec![("channel", channel), ("message", message)], json!({}))
         }
         Effect::Flush { databases } => ("flush", vec![], json!({ "databases": databases })),
+        Effect::FlushRecord { databases } => ("flush_record", vec![], json!({ "databases": databases })),
         Effect::Event { key, code } => ("event", vec![("key", key)], json!({ "code": code })),
     };
 
@@ -251,6 +257,7 @@ pub(super) fn done_fields(done: &Done) -> Value {
         Answer::Page(_) => ("page", None),
         Answer::Never => ("never", None),
         Answer::Program(_) => ("program", None),
+        Answer::Deleted { .. } => ("deleted", None),
         Answer::ReplyLost => ("reply_lost", None),
         Answer::Elements(_) => ("elements", None),
         Answer::Version(_) => ("version", None),
@@ -339,6 +346,10 @@ pub(super) fn request(of: &Request) -> Value {
             fields
         }
         RequestOp::FinishUpgrade => as_object(json!({ "op": "finish_upgrade" })),
+        RequestOp::ClusterConfig(request) => {
+            let slot = request.replacement.as_ref().map(|replacement| replacement.slot.0);
+            as_object(json!({ "op": "cluster_config", "as_voter": request.as_voter, "replaces_slot": slot }))
+        }
         RequestOp::Init(request) => {
             let founders = request.founders.iter();
             let founders = Vec::from_iter(founders.map(|(entry, address)| format!("{}={address}", entry.node.0)));

@@ -77,6 +77,9 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
 pub(super) fn item(of: &Item) -> (&'static str, Value) {
     match of {
         Item::Configuration(of) => ("CONFIGURATION", configuration(of)),
+        Item::ClusterConfig(stored) => {
+            ("USERS_AND_SETTINGS", json!({ "slot": stored.slot.0, "users_slot": stored.users_slot.0 }))
+        }
         Item::User { number, name } => ("USER", json!({ "user_number": number.0, "user": name })),
         Item::Owner(number) => ("OWNER", json!({ "user_number": number.0 })),
         Item::LastChange { unix_ms } => ("LAST_CHANGE", json!({ "unix_ms": unix_ms })),
@@ -84,6 +87,12 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
             json!({
                 "db": flush.db, "revision": flush.revision, "previous_revision": flush.previous_revision,
                 "keys": flush.keys, "unix_ms": flush.mark.unix_ms(), "user_number": flush.mark.user().0,
+            })
+        }),
+        Item::PrefixDelete(delete) => ("PREFIX_DELETE", {
+            json!({
+                "prefix": delete.prefix.escape_ascii().to_string(), "revision": delete.revision, "keys": delete.keys,
+                "unix_ms": delete.mark.unix_ms(), "user_number": delete.mark.user().0,
             })
         }),
         Item::Mark(mark) => ("MARK", json!({ "unix_ms": mark.unix_ms(), "user_number": mark.user().0 })),
