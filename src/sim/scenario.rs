@@ -86,6 +86,14 @@ impl Scenario {
         Scenario::with(nodes, Options { read_lease: Some(length), ..Options::new(seed) })
     }
 
+    /// The same with this many clients that watch a range all the time.
+    pub fn with_watchers(nodes: usize, seed: u64, watchers: usize) -> Scenario {
+        Scenario::with(
+            nodes,
+            Options { read_lease: Some(Duration::ZERO), watchers: Some(watchers), ..Options::new(seed) },
+        )
+    }
+
     /// A cluster that the first `founders` nodes found. The others list all nodes, and wait until they are added.
     pub fn with_spares(founders: usize, nodes: usize, seed: u64) -> Scenario {
         let mut scenario = Scenario::new(nodes, seed);
@@ -105,10 +113,16 @@ impl Scenario {
 
     fn with(nodes: usize, options: Options) -> Scenario {
         let options = Options { nodes: Some(nodes), faults: FaultSet::NONE, fault_duration: NO_END, ..options };
-        let clients = (0..nodes).map(|node| SimClient::of_node(node, Prng::new(options.seed)));
-        let world = World::with_clients(&options, Transcript::default(), clients.collect());
-        let mut scenario = Scenario { world };
+        let prng = Prng::new(options.seed);
+        let mut clients = Vec::from_iter((0..nodes).map(|node| SimClient::of_node(node, prng)));
+        if options.watchers.is_some() {
+            clients.extend(crate::clients::watchers::clients(&options, prng));
+        }
+        let watchers = nodes..clients.len();
+
+        let mut scenario = Scenario { world: World::with_clients(&options, Transcript::default(), clients) };
         scenario.stop_clients();
+        scenario.world.clients.watchers.begin(&mut scenario.world.cluster, watchers);
         scenario
     }
 

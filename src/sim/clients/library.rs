@@ -172,7 +172,7 @@ impl Library {
         if let (Frame::Request(Request { op: RequestOp::Watch { range, after }, .. }), Some(connection)) =
             (frame, connection)
         {
-            self.watches.insert((connection, request_id), WatchPosition { range: range.clone(), after: *after });
+            self.watches.insert((connection, request_id), WatchPosition::new(range.clone(), *after));
         }
 
         if let Frame::Request(request) = frame

@@ -76,7 +76,7 @@ impl Watchers {
             let range = range(&mut rng);
             cluster.log_at(Host::Client(client), || format!("watches {range:?}"));
             let watcher = Watcher {
-                position: WatchPosition { range, after: 0 },
+                position: WatchPosition::new(range, 0),
                 token: None,
                 last_token: 0,
                 is_restless: rng.bool(),
@@ -140,7 +140,8 @@ impl Program for Watchers {
 
         watcher.last_token += 1;
         let token = watcher.last_token;
-        let WatchPosition { range, after } = watcher.position.clone();
+        let range = watcher.position.range.clone();
+        let after = watcher.position.after;
         let earlier = watcher.token.replace(token);
         let is_restless = watcher.is_restless;
         if let Some(token) = earlier {
@@ -183,11 +184,15 @@ impl Program for Watchers {
                 let checked = cluster.shared.checks.borrow_mut().check_changes(&who, &mut watcher.position, list);
                 cluster.shared.checks.borrow().unless_ignored(checked)?;
                 cluster.shared.counts.borrow_mut().marks("changes watched", list.changes.len() as u64);
+                let large_writes = list.writes.iter().filter(|write| write.first < write.last).count();
+                cluster.shared.counts.borrow_mut().marks("large writes watched", large_writes as u64);
+                cluster.shared.counts.borrow_mut().marks("emptied ranges watched", list.emptied.len() as u64);
 
                 if !watcher.is_restless && watcher.rng.u32(0..ENDS_ITSELF) == 0 {
                     self.watch_within(cluster, client, PAUSE_US);
                 }
-                if list.revision > after {
+                // A history has a delete for each key.
+                if list.revision > after && !range.reports_emptied {
                     let list = without_tags(list.clone(), range.content);
                     library.record_list(cluster, client, &RequestOp::Watch { range, after }, &list)?;
                 }
@@ -236,7 +241,8 @@ fn range(rng: &mut Rng) -> KeyRange {
 
     let content =
         [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys, RangeContent::Transitions][rng.usize(0..4)];
-    let range = KeyRange { content, ..range };
+    let reports_emptied = !content.has_previous() && rng.clone().bool();
+    let range = KeyRange { content, reports_emptied, ..range };
     if content != RangeContent::Values && rng.clone().u8(0..4) > 0 {
         range.with_details()
     } else {

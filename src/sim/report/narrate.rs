@@ -302,6 +302,8 @@ pub(crate) const RULES: &[(&str, &str)] = &[
         "watch-without-gaps",
         "a program that follows the changes has wrong data for ever if it misses one, or acts twice if one is repeated",
     ),
+    ("writes-show-whole", "a program takes half of a transaction for a state that the store has had"),
+    ("emptied-once", "a program that follows the changes drops keys that the store still has"),
     ("one-lock-holder", "two programs do at the same time what only one of them may do"),
     ("holders-within-limit", "more programs work at the same time than the lock admits"),
     ("lock-in-order", "a waiter that others can overtake may never get the lock"),
