@@ -41,8 +41,8 @@ def scripted(*responses, host=None):
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "null")
-            headers = self.headers
-            request = Seen(self.path, headers["Idempotency-Key"], headers["Synod-Ticket"], body, headers["Synod-Emptied"])
+            header = self.headers.get
+            request = Seen(self.path, header("Idempotency-Key"), header("Synod-Ticket"), body, header("Synod-Emptied"))
             data = responses[min(len(seen), len(responses) - 1)]
             if isinstance(data, dict):
                 data = data.get(self.path)
