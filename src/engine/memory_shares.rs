@@ -17,8 +17,7 @@ pub enum Share {
     Queues,
     /// The default of `--log-cache-bytes`.
     LogCache,
-    /// The default of `--history-bytes`. Old values get this much, and ended collections as much again. Reads of the past
-    /// take up to half as much for their searches.
+    /// The default of `--history-bytes`. Old values get this much, and ended collections as much again.
     History,
     /// The recent changes, which watches read.
     Changes,
@@ -28,7 +27,7 @@ pub enum Share {
     LargeReplies,
     /// The strings that a leader has copied for the programs of its open entries.
     OpenCopies,
-    /// All watches.
+    /// All watches. The searches of reads at old revisions borrow what they leave.
     Watches,
     /// The texts of cached scripts.
     Scripts,
@@ -68,7 +67,7 @@ mod tests {
     fn all_shares_together_leave_a_quarter_of_any_memory_from_128_mib_on() {
         let others = [Buffers, Queues, LogCache, Changes, Notices, LargeReplies, OpenCopies, Watches, Scripts];
         for memory in (128..9_000).step_by(7).map(|mebibytes| mebibytes * MIB) {
-            let history = 5 * History.bytes(Some(memory)) / 2;
+            let history = 2 * History.bytes(Some(memory));
             let sum = history + others.iter().map(|share| share.bytes(Some(memory))).sum::<usize>();
             assert!(sum as u64 <= memory / 4 * 3, "{sum} of {memory} bytes");
         }

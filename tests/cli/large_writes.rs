@@ -3,7 +3,11 @@
 use crate::support::redis::Redis;
 use crate::support::run::{Run, synod};
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
+use bytes::BytesMut;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use synod::kv::{Range, WriteSpan};
+use synod::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served, frame};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// A node with one key in revision 1, and 3,000 more in the revisions 2 to 4.
@@ -65,5 +69,35 @@ fn independent_commands_are_a_divisible_write() {
     for (revision, is_divisible) in [(1, true), (2, false), (3, false), (4, true)] {
         let change = watch.next().expect("it goes on").expect("a change");
         assert_eq!(watch.write_of(change.revision), WriteSpan { is_divisible, ..WriteSpan::single(revision) });
+    }
+}
+
+#[test]
+fn client_of_version_8_gets_lists_without_writes() {
+    let (cluster, _) = after_large_write();
+    for (version_max, writes) in [(8, 0), (9, 1)] {
+        let hello = Hello { version_max, ..Hello::of_client(String::new(), 0) };
+        let watch = Request::without_session(RequestOp::Watch { range: Range::of_key("k0000"), after: 0 });
+        let mut socket = TcpStream::connect(&cluster.addresses()[0]).expect("the node listens");
+        socket.set_read_timeout(Some(PATIENCE)).expect("it is not zero");
+        for request in [Frame::Hello(hello), Frame::Request(watch)] {
+            socket.write_all(&frame::encode_to_bytes(&request, 0)).expect("the connection is open");
+        }
+
+        let mut inbox = BytesMut::new();
+        let list = loop {
+            let Some((header, body)) = frame::next_frame(&mut inbox, usize::MAX).expect("a frame") else {
+                let mut byte = [0];
+                socket.read_exact(&mut byte).expect("the watch is answered");
+                inbox.extend(byte);
+                continue;
+            };
+            if let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) =
+                frame::decode(header, body).expect("a node's frame")
+            {
+                break list;
+            }
+        };
+        assert_eq!((list.changes.len(), list.writes.len()), (1, writes), "version {version_max}");
     }
 }

@@ -36,6 +36,8 @@ pub(in crate::kv) struct History {
     complete_after: u64,
     /// The time of the last change up to that revision; 0: it has none.
     complete_unix_ms: u64,
+    /// The memory that the searches of old reads may borrow, in bytes; `None`: only the budget limits them.
+    pub(in crate::kv) search_room_bytes: Option<usize>,
     /// Where [`History::link`] continues: the position of the first record that it has not processed yet.
     unlinked: (u64, Vec<u8>),
 }

@@ -142,7 +142,9 @@ fn records_needed(range: &Range) -> usize {
 }
 
 fn search_bytes_max(state: &State) -> usize {
-    state.store().history.budget_bytes() / HISTORY_PER_SEARCH
+    let history = &state.store().history;
+    // The running search and the kept ones get half of the room each.
+    (history.budget_bytes() / HISTORY_PER_SEARCH).min(history.search_room_bytes.unwrap_or(usize::MAX) / 2)
 }
 
 /// Whether `range` is what remains of `earlier` after some pages.

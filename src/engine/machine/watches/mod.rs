@@ -318,8 +318,10 @@ impl Watches {
         }
     }
 
-    /// Does the work on the history that the last [`Watches::report`] had to wait for.
+    /// Does the work on the history that the last [`Watches::report`] had to wait for, and lends the unused share of
+    /// the watches to its searches.
     pub(super) fn prepare(&mut self, state: &mut State) {
+        state.set_search_room(Share::Watches.bytes(self.memory_bytes).saturating_sub(self.bytes));
         if std::mem::take(&mut self.needs_links) {
             state.link_history(TURN_LINKS_MAX);
         }
