@@ -27,7 +27,7 @@ pub enum Share {
     LargeReplies,
     /// The strings that a leader has copied for the programs of its open entries.
     OpenCopies,
-    /// All watches.
+    /// All watches. The searches of reads at old revisions borrow what they leave.
     Watches,
     /// The texts of cached scripts.
     Scripts,

@@ -67,6 +67,8 @@ pub enum Effect<'a> {
     SetKind { key: &'a [u8], kind: u8 },
     /// Makes all keys of the databases whose bits are set absent, after the program's other effects (version 8).
     Flush { databases: u16 },
+    /// Records that the program's other effects flush these databases, key by key (version 9).
+    FlushRecord { databases: u16 },
 }
 
 /// What a program did. `B`: as in [`Command`](super::Command).
@@ -77,6 +79,8 @@ pub struct Effects<B = Bytes> {
     /// Whether the program set its deadlines only under a condition, as when it takes a lock. A single voter then does
     /// not count its downtime towards them, so that a lock does not expire early.
     pub is_conditional: bool,
+    /// Whether several Redis units have changed keys, and each only one (version 9). An undo may then take back any of them.
+    pub is_divisible: bool,
     /// False only if no effect [may touch a string](Effect::may_touch_string), so that estimates can skip thousands of
     /// elements. It is not encoded: the writer and the decoder derive it.
     pub may_touch_strings: bool,
@@ -122,7 +126,11 @@ impl<'a> Effect<'a> {
             | Effect::SetKind { key, .. }
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
-            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => None,
+            Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. }
+            | Effect::Flush { .. }
+            | Effect::FlushRecord { .. } => None,
         }
     }
 
@@ -139,6 +147,7 @@ impl<'a> Effect<'a> {
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
             | Effect::Event { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Flush { .. } => false,
         }
     }
@@ -169,6 +178,7 @@ impl<'a> Effect<'a> {
             | Effect::Create { .. }
             | Effect::SetKind { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Cut { .. } => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
+use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX, next_key};
 
 fn key(rng: &mut Rng) -> Bytes {
     ["a", "b", "c", "d", "e", "f, which is longer than most keys are"][rng.usize(..6)].into()
@@ -61,24 +61,27 @@ impl Model {
 
     /// Reads all pages, a few records at a time, while writes go on. `None`: compacted.
     fn read(&mut self, revision: u64, query: Query, rng: &mut Rng) -> Option<Vec<(Bytes, Versioned)>> {
-        let mut read = OldRead::new(revision, query, 0);
+        let mut searches = Searches::default();
+        let mut read = OldRead::new(revision, query, 0, &self.log.state);
         let mut entries = Vec::new();
         loop {
-            let Some(Filled { page, .. }) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200))
-            else {
+            let Some(filled) = read.advance(&self.log.state, &mut rng.usize(..9), rng.usize(1..200)) else {
                 // With a write after every few records, the search would barely gain on the changes that it must scan.
                 if rng.u8(..3) == 0 {
                     self.step(rng);
                 }
                 continue;
             };
+            searches.keep(&mut read, &filled, &self.log.state);
+            let Filled { page, .. } = filled;
             assert_eq!(page.is_compacted, revision < self.log.state.oldest_revision());
             assert!(page.entries.iter().all(|entry| entry.ttl_ms.is_none()));
             entries.extend(page.entries.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
             match read.query().after(&page) {
-                Some(next) => read = OldRead::new(revision, next, 0),
+                Some(next) => read = OldRead::new(revision, next, 0, &self.log.state),
                 None => return (!page.is_compacted).then_some(entries),
             }
+            searches.resume(&mut read, &self.log.state);
         }
     }
 
@@ -96,7 +99,14 @@ impl Model {
         let mut bound = || if rng.bool() { key(rng) } else { Bytes::new() };
         let start = bound();
         let end = bound();
-        let range = Range { start, end, limit: rng.u32(..4), reverse: rng.bool(), content: RangeContent::Tagged };
+        let range = Range {
+            start,
+            end,
+            limit: rng.u32(..4),
+            reverse: rng.bool(),
+            content: RangeContent::Tagged,
+            ..Range::default()
+        };
         entries.retain(|(key, _)| range.contains(key));
         if range.reverse {
             entries.reverse();
@@ -227,4 +237,65 @@ fn the_gap_of_a_restore_has_no_history() {
     assert_eq!(store.history.bytes(), 0);
     store.commit(store::single::Change::Remove { key: b"k" });
     assert_eq!(store.history.oldest(store.revision()), REVISION_GAP);
+}
+
+/// One program that gives `count` keys this value.
+fn set_keys(log: &mut Programs, count: usize, value: &[u8]) {
+    log.run(|view| {
+        for key in (0..count).map(|number| format!("k{number:05}")) {
+            view.emit(Effect::Put { key: key.as_bytes(), value, deadline: Deadline::Never }).unwrap();
+        }
+    });
+}
+
+#[test]
+fn read_inside_a_large_write_shows_all_of_it() {
+    let mut log = Programs::new();
+    log.state.set_history_budget(HISTORY_BYTES);
+    log.write(put_of("before", "v"));
+    set_keys(&mut log, 3_000, b"v");
+    log.write(put_of("after", "v"));
+
+    let count_at = |revision| log.state.query(&Query::Range(Range::default()).at(revision), log.now).count;
+    assert_eq!([1, 2, 3, 4, 5].map(count_at), [1, 3_001, 3_001, 3_001, 3_002]);
+}
+
+#[test]
+fn pages_of_an_old_read_share_one_search() {
+    const KEYS: usize = 5_000;
+    // The smaller history has all records, but a quarter of it holds only half of the found ones.
+    for (history_bytes, searches_max) in [(HISTORY_BYTES, 1), (800 << 10, 2)] {
+        for reverse in [false, true] {
+            let mut log = Programs::new();
+            log.state.set_history_budget(history_bytes);
+            set_keys(&mut log, KEYS, b"old");
+            let revision = log.state.revision();
+            set_keys(&mut log, KEYS, b"new");
+
+            let mut searches = Searches::default();
+            let mut records_left = usize::MAX;
+            let mut keys = Vec::new();
+            let mut next = Some(Range { limit: 100, reverse, ..Range::default() });
+            while let Some(range) = next {
+                let mut read = OldRead::new(revision, Query::Range(range.clone()), 0, &log.state);
+                searches.resume(&mut read, &log.state);
+                let filled = read.advance(&log.state, &mut records_left, PAGE_BYTES).unwrap();
+                searches.keep(&mut read, &filled, &log.state);
+
+                assert!(filled.page.entries.iter().all(|entry| entry.value.value == "old"));
+                let last = filled.page.entries.last().map(|entry| entry.key.clone());
+                keys.extend(filled.page.entries.into_iter().map(|entry| entry.key));
+                next = last.map(|last| {
+                    if reverse {
+                        Range { end: last, ..range }
+                    } else {
+                        Range { start: next_key(&last), ..range }
+                    }
+                });
+            }
+
+            assert!(keys.len() == KEYS && keys.is_sorted_by(|one, next| one != next && (one > next) == reverse));
+            assert_eq!(usize::MAX - records_left, searches_max * KEYS, "{history_bytes} bytes");
+        }
+    }
 }
