@@ -147,8 +147,8 @@ impl Replacer {
         }
     }
 
-    /// Writes a collection in one revision or not at all, on condition that its key has `version`; 0: it is absent. Any other
-    /// version needs protocol version 7. `None`: it replaces whatever the key holds.
+    /// Writes a collection in one revision or not at all, on condition that its key has `version`; 0: it is absent.
+    /// `None`: it replaces whatever the key holds.
     pub(in crate::cli) fn write_whole(&mut self, entry: &Entry, version: Option<u64>) -> io::Result<Outcome> {
         self.begin(version == Some(0), Some(version.unwrap_or(0)));
         let end = match self.stage_and_move(entry) {
@@ -222,6 +222,7 @@ impl Replacer {
         // A cache yields its space, so only the other data counts, whose size is unknown.
         if !status.evict.is_empty() {
             status.data_bytes = Some(0);
+            status.cached_reply_bytes = None;
         }
 
         let fit = |capacity| Fit::within(capacity, &status, old_bytes, new_bytes);

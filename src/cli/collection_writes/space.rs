@@ -20,7 +20,13 @@ pub(in crate::cli) enum Fit {
 impl Fit {
     /// The sizes are those that the quota counts.
     pub(in crate::cli) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
-        match status.quota_bytes {
+        // A quota that a node has lowered rises again while new keys fill the gaps in its heap.
+        let quota = if status.quota_lowered {
+            status.own_quota_bytes.max(status.quota_bytes)
+        } else {
+            status.quota_bytes
+        };
+        match quota {
             Some(quota) if status.quota_enforced && !status.is_learner() => {
                 Fit::within(quota, status, old_bytes, new_bytes)
             }
@@ -30,11 +36,11 @@ impl Fit {
 
     /// As [`Fit::of`], for any limit of the usage.
     pub(in crate::cli) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
-        // The status gives only bounds for what the quota counts. The usage is too high, because it includes cached
-        // replies, which the quota usually does not count. The data is too low, because it lacks the overhead of keys.
-        let (Some(used_max), Some(used_min)) = (status.quota_used_bytes, status.data_bytes) else {
-            return Fit::Unknown;
-        };
+        // The usage includes cached replies, which the quota usually does not count. A node of 0.14.0 does not name
+        // their size, and its `data_bytes` lack the overhead of keys.
+        let Some(used_max) = status.quota_used_bytes else { return Fit::Unknown };
+        let without_replies = status.cached_reply_bytes.map(|replies| used_max.saturating_sub(replies));
+        let Some(used_min) = without_replies.or(status.data_bytes) else { return Fit::Unknown };
 
         let fits = |others: u64| others.saturating_add(new_bytes) <= limit;
         // A staging key must leave some space to other clients. That need not exceed the size of the old content,

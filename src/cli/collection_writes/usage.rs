@@ -3,7 +3,7 @@
 use super::entry::Entry;
 use synod_client::status::StatusView;
 use synod_engine::kv::field_ttls::by_time;
-use synod_engine::kv::{Overheads, Tree, string_usage};
+use synod_engine::kv::{ATTACHMENT_OVERHEAD_BYTES, Overheads, Tree, string_usage};
 use synod_paxos::LogTime;
 use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::{Load, Ttl};
@@ -17,6 +17,11 @@ const ELEMENTS_PER_TTL: u64 = 2;
 /// The overheads of the cluster with this status.
 pub(in crate::cli) fn overheads_of(status: &StatusView) -> Overheads {
     status.protocol_version.map_or(Overheads::NEWEST, Overheads::of_version)
+}
+
+/// What a key counts for its place in a lease.
+pub(in crate::cli) fn lease_usage(has_lease: bool) -> u64 {
+    if has_lease { ATTACHMENT_OVERHEAD_BYTES } else { 0 }
 }
 
 /// What a key counts for this TTL.

@@ -1,6 +1,5 @@
 //! The arguments of `synod undo`.
 
-use super::files::Files;
 use super::revisions::Revisions;
 use crate::cli::CliResult;
 use bytes::Bytes;
@@ -20,13 +19,13 @@ use synod_redis::database;
 /// Locks of `synod lock`, and keys whose TTL or lease has ended, stay gone.
 ///
 /// The old values come from the nodes' memory, or with --data-dir or --archive from files, at any size. A large undo first
-/// saves them in a private file in TMPDIR, and prints the command that finishes it after an interruption. Undo several
-/// mistakes newest first. `synod history` shows the revisions. See docs/history.md.
+/// saves them in a private file in TMPDIR, and if it stops halfway, it exits with 4 and prints the command that finishes it.
+/// Undo several mistakes newest first. `synod history` shows the revisions. See docs/history.md.
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
 #[command(group(ArgGroup::new("mistake").args(["revisions", "flush", "to", "resume"]).required(true)))]
 pub(in crate::cli) struct UndoArgs {
-    /// The revisions to take back, such as 1042 or 1042..1045
+    /// The revisions to take back, such as 1042 or 1042..1045. Any revision of a large write stands for all of it
     #[arg(value_name = "REV")]
     pub(super) revisions: Vec<Revisions>,
     /// Take back the last FLUSHALL or FLUSHDB, or the one after this revision, as the nodes' logs name it
@@ -49,20 +48,16 @@ pub(in crate::cli) struct UndoArgs {
     pub(super) user: Option<String>,
     /// Read the old values from a node's data directory. The node may keep running
     #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
     /// Read the old values from the folder of `synod archive`
     #[arg(long, value_name = "FOLDER", conflicts_with = "data_dir")]
-    archive: Option<PathBuf>,
+    pub(super) archive: Option<PathBuf>,
     /// Write the old keys to this empty Redis database, and change no other key
     #[arg(long, value_name = "db=N", value_parser = parse_database)]
     pub(super) into: Option<u8>,
     /// Prefer the old state: overwrite what has changed since. From files, also take back edits within collections
     #[arg(long)]
     pub(super) force: bool,
-    /// Take back the selected keys although their revisions also changed others, as a pipeline or an import does. Later
-    /// writes remain conflicts
-    #[arg(long)]
-    pub(super) alone: bool,
     /// Skip the conflicts, restore the other keys, and exit with 1 if any was skipped
     #[arg(long)]
     pub(super) partial: bool,
@@ -74,7 +69,7 @@ pub(in crate::cli) struct UndoArgs {
     pub(super) yes: bool,
     /// Finish an undo that has stopped, from the file that it has named
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["keys", "from", "user", "data_dir", "archive", "into", "alone", "dry_run"])]
+    #[arg(conflicts_with_all = ["keys", "from", "user", "data_dir", "archive", "into", "dry_run"])]
     pub(super) resume: Option<PathBuf>,
 }
 
@@ -87,9 +82,9 @@ impl UndoArgs {
         Ok(range)
     }
 
-    /// `None`: the old values come from the nodes' memory.
-    pub(super) fn files(&self) -> Option<Files> {
-        self.data_dir.clone().map(Files::Directory).or(self.archive.clone().map(Files::Archive))
+    /// Whether the old values come from files, and not only from the nodes' memory.
+    pub(super) fn has_files(&self) -> bool {
+        self.data_dir.is_some() || self.archive.is_some()
     }
 }
 

@@ -89,9 +89,9 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
     each_change(global, client, &range, first - 1, *last, &mut |change| {
         let is_own = revisions.binary_search(&change.change.revision).is_ok();
         if let Some((details, entry)) = change.before.and_then(|before| before.previous) {
-            let state = State::of(&details, &entry);
+            let state = State::of(&details, &entry)?;
             // A collection whose lease has ended would be gone anyway.
-            let is_wanted = state.is_collection() && !matches!(state.expires, Some(Expires::WithEndedLease(_)));
+            let is_wanted = state.is_collection() && !matches!(state.expires, Expires::WithEndedLease(_));
             if is_own && is_wanted && !is_staging_key(&entry.key) {
                 ended.push((entry.key, state));
             }

@@ -1,8 +1,10 @@
-//! What an undo prints: a line for each key, the ways on from a conflict, and the summary.
+//! What an undo prints: a line for each key, what the user must know before the writes, and the summary.
 
-use super::decisions::{Step, Verdict};
+use super::args::UndoArgs;
+use super::decide::{Step, Verdict};
+use super::plan::Plan;
 use super::revisions::Revisions;
-use super::state::{Obstacle, Operation};
+use super::state::{Shape, State};
 use crate::cli::data::history::OTHER_SOURCES;
 use crate::cli::data::show::line;
 use crate::cli::{Exit, Global, Output};
@@ -10,21 +12,19 @@ use serde_json::{Map, Value, json};
 use std::io;
 use std::path::PathBuf;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
-use synod_command::render;
-use synod_proto::kv::Action;
+use synod_command::render::{self, quote};
+use synod_proto::kv::Expires;
+use synod_proto::kv::details::format_date;
 
-const WAYS_ON: &str = "\
-Choose how to go on:
-  --into db=N  writes the old keys to an empty database, where a second worker can drain them
-  --force      prefers the old state, and overwrites what is in its way
-  --partial    skips the conflicts, and restores the other keys";
-const WAY_ALONE: &str =
-    "\n  --alone      takes back these keys without the others of their revisions, as after a pipeline or an import";
+/// A longer value is shown by its size.
+const SHOWN_BYTES_MAX: u64 = 60;
 
 /// The result of an undo.
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) is_dry: bool,
+    /// Whether the writes have stopped halfway.
+    pub(super) is_unfinished: bool,
     /// The keys that were written, or would be.
     pub(super) changed: u64,
     /// The conflicts that `--partial` has passed over.
@@ -53,56 +53,93 @@ pub(in crate::cli::data) fn step_line(global: &Global, action: &str, key: &[u8],
     line(&Value::Object(object))
 }
 
-pub(super) fn print_steps<'a>(
-    global: &Global,
-    steps: impl Iterator<Item = &'a Step>,
-    is_partial: bool,
-) -> io::Result<()> {
+/// Prints a line for each key, or only the conflicts if those stop the undo.
+pub(super) fn print_steps(global: &Global, plan: &Plan, args: &UndoArgs) -> io::Result<()> {
+    let is_stopped = plan.totals.conflicts > 0 && !args.partial && !args.dry_run;
     print_with(|out| {
-        for step in steps {
-            let action = match &step.verdict {
-                Verdict::Write { operation: Operation::Action(Action::Del { .. }), .. } => "delete",
-                Verdict::Write { .. } => "restore",
-                Verdict::Leave => "leave",
-                Verdict::Conflict(_) if is_partial => "skip",
-                Verdict::Conflict(_) => "conflict",
+        for Step { key, verdict, remarks, track } in plan.decisions.steps() {
+            let remarks = remarks.join(", and ");
+            let line = match (verdict, &track.old) {
+                (Verdict::Conflict | Verdict::Missing, _) if args.partial => step_line(global, "skip", &key, &remarks),
+                (Verdict::Conflict | Verdict::Missing, _) => step_line(global, "conflict", &key, &remarks),
+                _ if is_stopped => continue,
+                (Verdict::Leave, _) => step_line(global, "leave", &key, &remarks),
+                (Verdict::Write(write), Some(old)) if write.content.is_some() => {
+                    let separator = if remarks.is_empty() { "" } else { "; " };
+                    step_line(global, "restore", &write.key, &(describe(old, &track.old_value) + separator + &remarks))
+                }
+                (Verdict::Write(_), _) => step_line(global, "delete", &key, &remarks),
             };
-            out.write_all(&step_line(global, action, &step.key, &step.words))?;
+            out.write_all(&line)?;
         }
         Ok(())
-    })
-}
+    })?;
 
-/// Names the other sources, if one of them may have what a step lacks.
-pub(super) fn print_other_sources(steps: &[Step]) {
-    if steps.iter().any(|step| matches!(step.verdict, Verdict::Conflict(Obstacle::NotInSource))) {
+    if plan.totals.missing > 0 {
         print_error(&format!("the nodes' memory lacks some old values. {OTHER_SOURCES}"));
     }
+    Ok(())
 }
 
-/// Says that conflicts have kept the undo from changing anything.
-pub(super) fn print_refusal(summary: &Summary, steps: &[Step]) {
-    let verb = if summary.is_dry { "would be" } else { "was" };
-    let conflicts = counted(summary.conflicts, "conflict");
-    let has_other_side = steps.iter().any(|step| matches!(step.verdict, Verdict::Conflict(Obstacle::OtherSide)));
-    let alone = if has_other_side { WAY_ALONE } else { "" };
-    print_error(&format!("nothing {verb} changed, because of {conflicts}. {WAYS_ON}{alone}"));
+/// `value`: its bytes, if it is a string.
+fn describe(old: &State, value: &[u8]) -> String {
+    let shown = match old.shape {
+        Shape::String { length: ..=SHOWN_BYTES_MAX, .. } => quote(value),
+        Shape::String { length, .. } => format!("{length} bytes"),
+        Shape::Collection(name) => format!("the {name}"),
+    };
+    let until = match &old.expires {
+        Expires::Never => String::new(),
+        Expires::At(unix_ms) => format!(", until {}", format_date(*unix_ms)),
+        Expires::WithLease(id) | Expires::WithEndedLease(id) => format!(", with the lease {}", quote(id)),
+    };
+    format!("{shown} of version {}{until}", old.version)
 }
 
 impl Summary {
-    /// The exit code of an undo that has come to its end.
-    pub(super) fn exit(&self) -> Exit {
-        if self.skipped > 0 || self.lost_up_to.is_some() {
-            Exit::No
-        } else {
-            Exit::Done
+    /// What is known before the first write.
+    pub(super) fn of(plan: &Plan, args: &UndoArgs) -> Summary {
+        let changes = &plan.decisions.changes;
+        let skipped = if args.partial { plan.totals.conflicts } else { 0 };
+        let conflicts = plan.totals.conflicts - skipped;
+        Summary {
+            is_dry: args.dry_run,
+            skipped,
+            conflicts,
+            transactions: if conflicts == 0 { plan.totals.transactions() } else { 0 },
+            to: args.to.map(|_| changes.selection.mistake.after()),
+            flush: changes.selection.mistake.flush(),
+            lost_up_to: changes.lost_up_to,
+            ..Summary::default()
         }
+    }
+
+    /// Prints what the user must know before the writes.
+    pub(super) fn announce(&self) {
+        if let Some(to) = self.to {
+            print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
+        }
+        if let Some(lost) = self.lost_up_to {
+            let words = format!("the history no longer has the changes up to revision {lost}");
+            print_error(&format!("{words}, so this takes back only the later ones. {OTHER_SOURCES}"));
+        }
+        if self.transactions > 1 {
+            print_note(format_args!("this takes {} transactions, so others may see a part of it", self.transactions));
+        }
+    }
+
+    /// Prints the summary of an undo that has come to its end, and returns its exit code.
+    pub(super) fn conclude(&self, global: &Global) -> Exit {
+        self.print(global);
+        let is_whole = self.skipped == 0 && self.lost_up_to.is_none();
+        if is_whole { Exit::Done } else { Exit::No }
     }
 
     pub(super) fn print(&self, global: &Global) {
         if global.output == Output::Json {
+            let outcome = if self.is_unfinished { "unknown" } else { "done" };
             return report(&line(&json!({
-                "outcome": "done", "answer": "undo", "dry_run": self.is_dry, "changed": self.changed,
+                "outcome": outcome, "answer": "undo", "dry_run": self.is_dry, "changed": self.changed,
                 "skipped": self.skipped, "conflicts": self.conflicts, "transactions": self.transactions,
                 "revisions": self.revisions, "to": self.to, "flush": self.flush, "lost_up_to": self.lost_up_to,
                 "saved": self.saved.as_ref().map(|path| path.to_string_lossy()),
@@ -114,15 +151,13 @@ impl Summary {
             print_note(format_args!("this would change {keys}"));
         } else if self.changed > 0 {
             print_note(format_args!("changed {keys} in revision {}", Revisions::short_list(&self.revisions)));
-        } else if self.skipped + self.conflicts == 0 && self.saved.is_none() {
+        } else if self.skipped + self.conflicts == 0 && !self.is_unfinished {
             print_note("there is nothing to undo");
         }
 
         if self.skipped > 0 {
-            print_error(&format!(
-                "{} cannot be restored: see the lines that begin with `skip`",
-                counted(self.skipped, "key")
-            ));
+            let keys = counted(self.skipped, "key");
+            print_error(&format!("{keys} cannot be restored: see the lines that begin with `skip`"));
         }
     }
 }

@@ -1,10 +1,9 @@
 //! Versions of collections, read into memory. An undo reads all of them before its first write, because its own writes can
 //! displace them from the nodes.
-//!
-//! A collection that exists now is read only to compare it with an old one, and only if it is no longer.
 
-use super::room::Memory;
-use crate::cli::Global;
+use super::context::Context;
+use super::memory::Memory;
+use super::state::{State, digest, is_same_content};
 use crate::cli::collection_writes::clock::Clock;
 use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
@@ -23,7 +22,11 @@ use synod_redis::layout::Kind;
 
 /// The versions that a source had.
 #[derive(Default)]
-pub(super) struct Versions(BTreeMap<(Bytes, u64), Version>);
+pub(super) struct Versions(BTreeMap<VersionId, Box<Version>>);
+
+/// A version, and the digest of its key. The key itself would double the memory of a small collection.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct VersionId(u64, u64);
 
 struct Version {
     /// `None`: it is a hash whose fields have all expired.
@@ -35,7 +38,6 @@ struct Version {
 }
 
 /// A version to read.
-#[derive(Clone)]
 pub(super) struct Wanted {
     pub(super) key: Bytes,
     /// 0: the current one.
@@ -55,53 +57,58 @@ struct Reading {
     has_elements: bool,
 }
 
+impl VersionId {
+    pub(super) fn of(key: &[u8], version: u64) -> VersionId {
+        VersionId(version, digest(key))
+    }
+}
+
 impl Versions {
     /// As [`Versions::read`], but asks the other nodes for what the client's node lacks. That one may have restarted.
-    pub(super) fn read_anywhere(
+    pub(super) fn read_anywhere<I: Iterator<Item = Wanted>>(
         &mut self,
-        global: &Global,
-        client: &mut Client,
-        mut wanted: Vec<Wanted>,
+        context: &mut Context<'_>,
+        wanted: impl Fn() -> I,
         clock: Clock,
-        memory: &Memory,
     ) -> Result<(), Error> {
-        self.read(client, wanted.clone(), clock, memory)?;
-        wanted.retain(|wanted| self.get(&wanted.key, wanted.version).is_none());
-        if wanted.is_empty() {
+        let Context { global, client, memory, .. } = context;
+        if self.read(client, wanted(), clock, memory)? {
             return Ok(());
         }
 
         let nodes = global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Error::Io)?;
         for node in nodes.iter().filter(|node| node.answer.is_ok() && node.via.is_none() && node.stray.is_none()) {
             let mut other = global.client_of_node(&node.address).map_err(Error::Io)?;
-            // A node that fails has none of them.
-            if let Err(error @ Error::Io(_)) = self.read(&mut other, wanted.clone(), clock, memory) {
-                return Err(error);
+            match self.read(&mut other, wanted(), clock, memory) {
+                Ok(true) => break,
+                Err(error @ Error::Io(_)) => return Err(error),
+                // A node that fails has none of them.
+                Ok(false) | Err(_) => {}
             }
-            wanted.retain(|wanted| self.get(&wanted.key, wanted.version).is_none());
         }
         Ok(())
     }
 
-    /// Reads versions, several at a time. Those that the node does not have are left out.
+    /// Reads the versions that are not known yet, several at a time. Returns whether the node had them all.
     pub(super) fn read(
         &mut self,
         client: &mut Client,
-        wanted: Vec<Wanted>,
+        mut wanted: impl Iterator<Item = Wanted>,
         clock: Clock,
         memory: &Memory,
-    ) -> Result<(), Error> {
-        let mut wanted = wanted.into_iter();
+    ) -> Result<bool, Error> {
+        let mut missing = 0_u64;
         let mut pipeline = Pipeline::new(client);
         loop {
             while pipeline.has_space()
-                && let Some(wanted) = wanted.next()
+                && let Some(wanted) = wanted.find(|wanted| self.get(&wanted.key, wanted.version).is_none())
             {
+                missing += 1;
                 let reading = Reading { wanted, builder: None, rank: 0, has_elements: false };
                 pipeline.submit(client, reading.request(), reading);
             }
 
-            let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(()) };
+            let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(missing == 0) };
             memory.check().map_err(Error::Io)?;
             let mut reading = ended.tag;
             let Some(page) = page_of(ended.end)? else { continue };
@@ -113,8 +120,9 @@ impl Versions {
 
             if reading.rank < page.total {
                 pipeline.submit(client, reading.request(), reading);
-            } else {
-                self.0.extend(reading.finish());
+            } else if let Some((id, version)) = reading.finish() {
+                self.0.insert(id, Box::new(version));
+                missing -= 1;
             }
         }
     }
@@ -122,7 +130,7 @@ impl Versions {
     /// Adds a version from files. Its fields that are due at `now_ms` are left out.
     pub(super) fn add_replayed(
         &mut self,
-        wanted: Wanted,
+        wanted: &Wanted,
         replaced: &ReplacedCollection,
         now_ms: u64,
         memory: &Memory,
@@ -161,12 +169,33 @@ impl Versions {
             unchanged
         };
         let total = collection.field_ttls().map_or(stored.len(), |ttls| ttls.field_count()) as u64;
-        self.0.insert((wanted.key, wanted.version), Version { content, total, was_edited: replaced.was_edited });
+        let version = Version { content, total, was_edited: replaced.was_edited };
+        self.0.insert(VersionId::of(&wanted.key, wanted.version), Box::new(version));
         Ok(())
     }
 
+    pub(super) fn extend(&mut self, other: Versions) {
+        self.0.extend(other.0);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a key holds the same in both states. `None` is an absent key. Two versions of a collection count as different
+    /// unless both are known.
+    pub(super) fn is_same(&self, key: &Bytes, one: Option<&State>, other: Option<&State>) -> bool {
+        let Some((one, other)) = one.zip(other) else { return one.is_none() && other.is_none() };
+        let contents = || self.content(key, one.version).zip(self.content(key, other.version));
+        one.resembles(other)
+            && (!one.is_collection() || contents().is_some_and(|(one, other)| is_same_content(one, other)))
+    }
+
     fn get(&self, key: &Bytes, version: u64) -> Option<&Version> {
-        self.0.get(&(key.clone(), version))
+        if self.is_empty() {
+            return None;
+        }
+        self.0.get(&VersionId::of(key, version)).map(Box::as_ref)
     }
 
     /// The elements of a version, with the dates of those fields that expire.
@@ -224,11 +253,11 @@ impl Reading {
         Some(())
     }
 
-    fn finish(self) -> Option<((Bytes, u64), Version)> {
+    fn finish(self) -> Option<(VersionId, Version)> {
         let builder = self.builder?;
         let content = if self.has_elements { Some(builder.into_content().ok()?) } else { None };
         let version = Version { content, total: self.rank, was_edited: false };
-        Some(((self.wanted.key, self.wanted.version), version))
+        Some((VersionId::of(&self.wanted.key, self.wanted.version), version))
     }
 }
 

@@ -1,5 +1,8 @@
-//! Questions to the cluster that change no key.
+//! What all stages work with, and questions to the cluster that change no key.
 
+use super::args::UndoArgs;
+use super::memory::Memory;
+use crate::cli::Global;
 use bytes::Bytes;
 use std::io;
 use synod_client::End;
@@ -7,6 +10,13 @@ use synod_client::blocking::{Client, Error, Pipeline};
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Action, Answer, Condition, Done, Query, Range, RangeContent, Txn};
 use synod_proto::wire::{RequestOp, Served};
+
+pub(super) struct Context<'a> {
+    pub(super) global: &'a Global,
+    pub(super) args: &'a UndoArgs,
+    pub(super) client: Client,
+    pub(super) memory: Memory,
+}
 
 /// Sees a key, and its entry if it exists.
 type Visitor<'a> = &'a mut dyn FnMut(&Bytes, Option<Entry>) -> io::Result<()>;

@@ -1,14 +1,17 @@
 //! The bodies of the records in a journal. Integers are big-endian, and each byte string follows its length as a `u32`.
 
-use super::state::Operation;
-use super::write::{Phase, Write};
-use crate::cli::collection_writes::entry::Entry;
+use crate::cli::data::undo::operation::{Phase, Write};
 use bytes::{Buf, BufMut, Bytes};
 use synod_engine::kv::Tree;
-use synod_proto::kv::{Action, Range, Ttl};
+use synod_proto::kv::{Range, Ttl};
 use synod_redis::dump::{Builder, Content, Element};
 use synod_redis::layout::Kind;
 
+/// By their number in a record.
+const PHASES: [Phase; 6] = {
+    use Phase::*;
+    [AbsentStrings, AbsentHashes, AbsentQueues, ReplacingHashes, ReplacingQueues, Rest]
+};
 const DELETE: u8 = 0;
 const STRING: u8 = 1;
 const LEASED_STRING: u8 = 2;
@@ -31,19 +34,21 @@ pub(super) struct Head {
     pub(super) lost_up_to: Option<u64>,
 }
 
-pub(super) fn encode_head(head: &Head, out: &mut Vec<u8>) {
+pub(super) fn encode_head(head: &Head) -> Vec<u8> {
+    let mut out = Vec::new();
     out.put_u64(head.cluster_id);
     out.put_u32(head.request);
     out.put_u8(head.is_forced.into());
-    put_bytes(out, &head.range.start);
-    put_bytes(out, &head.range.end);
+    put_bytes(&mut out, &head.range.start);
+    put_bytes(&mut out, &head.range.end);
     out.put_u64(head.writes);
     out.put_u64(head.skipped);
     out.put_u64(head.lost_up_to.unwrap_or(0));
+    out
 }
 
-pub(super) fn decode_head(body: &Bytes) -> Option<Head> {
-    let from = &mut body.clone();
+pub(super) fn decode_head(mut body: Bytes) -> Option<Head> {
+    let from = &mut body;
     Some(Head {
         cluster_id: from.try_get_u64().ok()?,
         request: from.try_get_u32().ok()?,
@@ -55,62 +60,63 @@ pub(super) fn decode_head(body: &Bytes) -> Option<Head> {
     })
 }
 
-pub(super) fn encode_write(write: &Write, out: &mut Vec<u8>) {
-    out.put_u8(write.phase as u8);
+pub(super) fn encode_write(write: &Write) -> Vec<u8> {
+    let mut body = vec![write.phase as u8];
+    let out = &mut body;
     out.put_u64(write.version);
     out.put_u8(write.ends_collection.into());
-    put_bytes(out, write.key());
+    put_bytes(out, &write.key);
 
-    match &write.operation {
-        Operation::Action(Action::Del { .. }) => out.put_u8(DELETE),
-        Operation::Action(Action::Put { value, ttl, .. }) => {
+    match (&write.content, &write.lease) {
+        (None, _) => out.put_u8(DELETE),
+        (Some(Content::String(value)), None) => {
             out.put_u8(STRING);
             put_bytes(out, value);
-            put_ttl(out, *ttl);
+            put_ttl(out, write.ttl);
         }
-        Operation::Action(Action::PutWithLease { value, lease, .. }) => {
+        (Some(Content::String(value)), Some(lease)) => {
             out.put_u8(LEASED_STRING);
             put_bytes(out, value);
             put_bytes(out, lease);
         }
-        Operation::Load(Entry { content: Content::Collection(kind, elements), ttl, .. }) => {
+        (Some(Content::Collection(kind, elements)), _) => {
             out.put_u8(COLLECTION);
-            put_ttl(out, *ttl);
+            put_ttl(out, write.ttl);
             out.put_u8(*kind as u8);
             for (subkey, value) in elements.iter() {
                 put_bytes(out, subkey);
                 put_bytes(out, value);
             }
         }
-        Operation::Load(Entry { content: Content::ExpiringHash(hash), ttl, .. }) => {
+        (Some(Content::ExpiringHash(hash)), _) => {
             out.put_u8(EXPIRING_HASH);
-            put_ttl(out, *ttl);
+            put_ttl(out, write.ttl);
             for (field, value) in hash.fields.iter() {
                 put_bytes(out, field);
                 put_bytes(out, value);
                 put_ttl(out, hash.ttl(field));
             }
         }
-        Operation::Action(_) | Operation::Load(_) => unreachable!("an undo makes no other write"),
     }
+    body
 }
 
-pub(super) fn decode_write(body: &Bytes) -> Option<Write> {
-    let from = &mut body.clone();
-    let phase = *Phase::ALL.get(usize::from(from.try_get_u8().ok()?))?;
+pub(super) fn decode_write(mut body: Bytes) -> Option<Write> {
+    let from = &mut body;
+    let phase = *PHASES.get(usize::from(from.try_get_u8().ok()?))?;
     let version = from.try_get_u64().ok()?;
     let ends_collection = from.try_get_u8().ok()? != 0;
-    let key = take_bytes(from)?;
+    let delete = Write { phase, version, ends_collection, key: take_bytes(from)?, ..Write::default() };
 
-    let operation = match from.try_get_u8().ok()? {
-        DELETE => Operation::Action(Action::del(key)),
-        STRING => Operation::Action(Action::Put { key, value: take_bytes(from)?, ttl: take_ttl(from)? }),
-        LEASED_STRING => Operation::Action(Action::put_with_lease(key, take_bytes(from)?, take_bytes(from)?)),
-        COLLECTION => Operation::Load(Entry { key, ttl: take_ttl(from)?, content: take_collection(from)? }),
-        EXPIRING_HASH => Operation::Load(Entry { key, ttl: take_ttl(from)?, content: take_expiring_hash(from)? }),
+    let take_string = |from: &mut Bytes| take_bytes(from).map(Content::String);
+    Some(match from.try_get_u8().ok()? {
+        DELETE => delete,
+        STRING => Write { content: Some(take_string(from)?), ttl: take_ttl(from)?, ..delete },
+        LEASED_STRING => Write { content: Some(take_string(from)?), lease: Some(take_bytes(from)?), ..delete },
+        COLLECTION => Write { ttl: take_ttl(from)?, content: Some(take_collection(from)?), ..delete },
+        EXPIRING_HASH => Write { ttl: take_ttl(from)?, content: Some(take_expiring_hash(from)?), ..delete },
         _ => return None,
-    };
-    Some(Write { operation, version, ends_collection, phase })
+    })
 }
 
 fn take_collection(from: &mut Bytes) -> Option<Content> {
@@ -146,18 +152,12 @@ fn take_bytes(from: &mut Bytes) -> Option<Bytes> {
     (length <= from.len()).then(|| from.split_to(length))
 }
 
-/// An undo writes only dates, so that nothing lives longer for having been saved. 0 means never.
+/// A date, or 0 for never.
 fn put_ttl(out: &mut Vec<u8>, ttl: Ttl) {
-    out.put_u64(match ttl {
-        Ttl::Never => 0,
-        Ttl::At(unix_ms) => unix_ms.max(1),
-        Ttl::After(_) | Ttl::Keep => unreachable!("an old value has a date or no TTL"),
-    });
+    out.put_u64(if let Ttl::At(unix_ms) = ttl { unix_ms.max(1) } else { 0 });
 }
 
 fn take_ttl(from: &mut Bytes) -> Option<Ttl> {
-    Some(match from.try_get_u64().ok()? {
-        0 => Ttl::Never,
-        unix_ms => Ttl::At(unix_ms),
-    })
+    let unix_ms = from.try_get_u64().ok()?;
+    Some(if unix_ms == 0 { Ttl::Never } else { Ttl::At(unix_ms) })
 }

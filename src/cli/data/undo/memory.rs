@@ -1,15 +1,8 @@
-//! An undo often runs beside a node: in its container, and on its volume. These checks refuse before that node is in danger.
+//! An undo often runs in the container of a node. It ends before it takes the memory that the node needs.
 
-use super::write::Write;
-use crate::cli::collection_writes::space::Fit;
-use crate::cli::collection_writes::usage::overheads_of;
-use crate::cli::{CliError, CliResult};
 use std::cell::Cell;
 use std::io;
-use std::path::Path;
 use std::time::Duration;
-use synod_client::status::StatusView;
-use synod_engine::storage::{Disk, Files};
 use synod_platform::{MemoryGauge, MemoryLimits, boottime, free_memory};
 use synod_proto::units::round_size;
 
@@ -20,8 +13,6 @@ const LIMIT_PER_RESERVE: u64 = 8;
 const RESERVE_BYTES: [u64; 2] = [32 << 20, 256 << 20];
 /// A process that has grown less than this is never refused. It needs no more than any other command.
 const GROWTH_BYTES_MIN: u64 = 16 << 20;
-/// A node writes the restored keys into its log, and then into a snapshot.
-const NODE_COPIES: u64 = 2;
 
 /// Watches the memory that this process leaves to others.
 pub(super) struct Memory {
@@ -65,50 +56,5 @@ impl Memory {
             }
         }
         Ok(())
-    }
-}
-
-/// Checks that `folder` has space for a file of `bytes`, and also for what a node on the same disk needs to take them back.
-pub(super) fn check_disk(folder: &Path, bytes: u64, status: &StatusView) -> io::Result<()> {
-    let of_node = NODE_COPIES * bytes + status.disk_reserve_bytes.unwrap_or(0) + status.disk_withheld_bytes;
-    let free = Disk::read_only(folder).free_bytes()?;
-    if free >= bytes + of_node {
-        return Ok(());
-    }
-
-    let [bytes, of_node, free] = [bytes, of_node, free].map(round_size);
-    Err(io::Error::other(format!("it has {free} free, the file takes {bytes}, and a node there would need {of_node}")))
-}
-
-/// Checks that the quota has space for the keys that `writes` create.
-pub(super) fn check_quota(writes: &[Write], status: &StatusView) -> CliResult<()> {
-    let created = writes.iter().filter(|write| write.version == 0);
-    let bytes = created.map(|write| write.usage(overheads_of(status))).sum();
-    match Fit::of(status, 0, bytes) {
-        Fit::Exceeds(quota) if status.evict.is_empty() && bytes > 0 => {
-            let [bytes, quota] = [bytes, quota].map(round_size);
-            Err(CliError::not_done(format!(
-                "nothing was changed, because the old keys need {bytes}, which the quota of {quota} does not have free; \
-                 delete keys, raise --quota, or restore fewer with --prefix"
-            )))
-        }
-        _ => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_saved_file_leaves_a_node_its_reserve() {
-        let folder = tempfile::tempdir().unwrap();
-        let free = Disk::read_only(folder.path()).free_bytes().unwrap();
-        let mut status = StatusView::default();
-        assert!(check_disk(folder.path(), free / 8, &status).is_ok());
-        assert!(check_disk(folder.path(), free / 2, &status).is_err());
-
-        status.disk_reserve_bytes = Some(free);
-        assert!(check_disk(folder.path(), free / 8, &status).is_err());
     }
 }

@@ -4,13 +4,13 @@
 //! key, and then moved.
 
 use super::journal::{Open, WriteState};
-use super::state::{Operation, is_same_content};
-use super::versions::{Versions, Wanted};
 use super::writer::{CHANGED, EarlierRun, Stop, Writer};
 use crate::cli::collection_writes::entry::Entry;
 use crate::cli::collection_writes::large::{Outcome, Replacer};
 use crate::cli::collection_writes::loads::Loads;
 use crate::cli::collection_writes::requests::{as_plain_load, write};
+use crate::cli::data::undo::state::is_same_content;
+use crate::cli::data::undo::versions::{Versions, Wanted};
 use std::{io, slice};
 use synod_client::blocking::Error;
 use synod_client::{Cause, End};
@@ -19,14 +19,11 @@ use synod_proto::wire::{Code, RequestOp, Served};
 
 const MAY_BE_RESTORED: &str = "an earlier run may have restored it, and workers may have taken its jobs";
 
-fn entry_of(open: &Open) -> &Entry {
-    match &open.write.operation {
-        Operation::Load(entry) => entry,
-        Operation::Action(_) => unreachable!("a string or delete goes into a transaction"),
-    }
+fn entry_of(open: &Open) -> Entry {
+    open.write.entry().expect("a delete goes into a transaction")
 }
 
-impl Writer<'_> {
+impl Writer<'_, '_> {
     /// The only request that a collection needs. `None`: it must be written alone.
     pub(super) fn load_request(&self, open: &Open) -> Option<RequestOp> {
         let overwrites = self.overwrites(&open.write);
@@ -34,23 +31,29 @@ impl Writer<'_> {
             return None;
         }
 
-        let mut loads = Loads::of(entry_of(open));
+        let entry = entry_of(open);
+        let mut loads = Loads::of(&entry);
         let first = loads.next()?;
         loads.next().is_none().then(|| write(Load { if_absent: !overwrites, ..first }))
     }
 
     /// Whether this queue may have been restored since the plan, although no condition of its write would show that.
     fn may_repeat_jobs(&self, open: &Open) -> bool {
-        let was_forced = self.journal.head.is_forced;
-        if !open.write.phase.has_queues() || (open.write.version != 0 && !was_forced) {
+        let Some(earlier) = &self.run.earlier else { return false };
+        if !open.write.phase.has_queues() || self.run.is_forced {
             return false;
         }
-        match &self.earlier_run {
-            EarlierRun::None => false,
-            _ if self.choices.is_forced => false,
-            EarlierRun::Wrote(keys) => keys.contains(open.write.key()) && (open.was_sent || !was_forced),
+        let may_be_written = match earlier {
+            EarlierRun::Wrote(keys) => keys.contains(&open.write.key),
             EarlierRun::Unknown => open.was_sent,
+        };
+
+        // A forced undo overwrites what others have written, so only its own write counts.
+        if self.journal.head.is_forced {
+            return may_be_written && open.was_sent;
         }
+        // Any write would have ended the version that a replacement requires. But a key can be absent again.
+        may_be_written && open.write.version == 0
     }
 
     /// Notes the end of a [`Writer::load_request`].
@@ -71,7 +74,7 @@ impl Writer<'_> {
 
     pub(super) fn write_collection_alone(&mut self, open: &Open) -> Result<(), Stop> {
         let may_repeat_jobs = self.may_repeat_jobs(open);
-        if (open.was_sent || may_repeat_jobs) && self.has_old_content(entry_of(open))? {
+        if (open.was_sent || may_repeat_jobs) && self.has_old_content(&entry_of(open))? {
             return Ok(self.mark(slice::from_ref(open), WriteState::Done)?);
         }
         if may_repeat_jobs {
@@ -83,16 +86,16 @@ impl Writer<'_> {
         let version = (!self.overwrites(&open.write)).then_some(open.write.version);
         let replacer = match &mut self.replacer {
             Some(replacer) => replacer,
-            None => self.replacer.insert(Replacer::new(self.global)?),
+            None => self.replacer.insert(Replacer::new(self.context.global)?),
         };
-        let outcome = replacer.write_whole(entry_of(open), version).map_err(Error::Io)?;
+        let outcome = replacer.write_whole(&entry_of(open), version).map_err(Error::Io)?;
         self.on_outcome(open, outcome)
     }
 
     fn has_old_content(&mut self, entry: &Entry) -> Result<bool, Error> {
         let mut present = Versions::default();
         let wanted = Wanted { key: entry.key.clone(), version: 0, total_max: u64::MAX, must_be_kept: false };
-        present.read(self.client, vec![wanted], self.clock, self.memory)?;
+        present.read(&mut self.context.client, [wanted].into_iter(), self.run.clock, &self.context.memory)?;
         Ok(present.only_content().is_some_and(|content| is_same_content(content, &entry.content)))
     }
 

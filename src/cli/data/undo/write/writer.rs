@@ -5,32 +5,21 @@
 //!
 //! Not here: what is special to transactions (`transactions`), and to collections (`loads`).
 
-use super::decisions::is_lock_key;
+use super::Run;
 use super::journal::{Journal, Open, WriteState};
-use super::report::step_line;
-use super::room::Memory;
-use super::write::{Phase, TxnSize, Write};
-use crate::cli::Global;
-use crate::cli::collection_writes::clock::Clock;
 use crate::cli::collection_writes::large::Replacer;
-use bytes::Bytes;
-use std::collections::BTreeSet;
-use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use crate::cli::data::undo::context::Context;
+use crate::cli::data::undo::operation::{Phase, TxnSize, Write, is_lock_key};
+use crate::cli::data::undo::report::step_line;
+use std::sync::atomic::Ordering;
+use std::{io, slice};
 use synod_client::WriteId;
-use synod_client::blocking::{Client, Ended, Error, Pipeline};
+use synod_client::blocking::{Ended, Error, Pipeline};
 use synod_command::console::{ProgressLine, report};
-use synod_proto::wire::RequestOp;
+use synod_engine::kv::Tree;
 
 pub(super) const CHANGED: &str = "it has changed meanwhile";
 const STRANDED: &str = "it may have the elements of a key that was skipped";
-
-/// What the user has asked for in this run.
-#[derive(Clone, Copy)]
-pub(super) struct Choices {
-    pub(super) is_forced: bool,
-    pub(super) is_partial: bool,
-}
 
 /// What this run has done.
 #[derive(Default)]
@@ -45,10 +34,8 @@ pub(super) struct Tally {
 
 /// What an earlier run may have done with the queues that are still open.
 pub(super) enum EarlierRun {
-    /// This is the first run.
-    None,
     /// Only these keys have got a value since [`Journal::revision`].
-    Wrote(BTreeSet<Bytes>),
+    Wrote(Tree),
     /// The history no longer shows that.
     Unknown,
 }
@@ -62,19 +49,14 @@ pub(super) enum Stop {
     Local(io::Error),
 }
 
-pub(super) struct Writer<'a> {
-    pub(super) global: &'a Global,
-    pub(super) client: &'a mut Client,
+pub(super) struct Writer<'a, 'c> {
+    pub(super) context: &'a mut Context<'c>,
     pub(super) journal: &'a mut Journal,
-    pub(super) memory: &'a Memory,
-    pub(super) clock: Clock,
-    pub(super) choices: Choices,
-    pub(super) earlier_run: EarlierRun,
-    pub(super) is_interrupted: &'a AtomicBool,
-    pub(super) progress: ProgressLine,
+    pub(super) run: &'a Run,
+    progress: ProgressLine,
     pub(super) tally: Tally,
     /// Whether a collection was skipped, or any key in an earlier run. `RENAME` may have moved its elements into any other.
-    pub(super) has_stranded_elements: bool,
+    has_stranded_elements: bool,
     /// It connects for the first collection that needs a staging key.
     pub(super) replacer: Option<Replacer>,
 }
@@ -82,19 +64,27 @@ pub(super) struct Writer<'a> {
 /// The writes of one request: a transaction, or one collection. It is not empty.
 pub(super) type Batch = Vec<Open>;
 
-impl Writer<'_> {
-    pub(super) fn write_all(&mut self) -> Result<(), Stop> {
-        let done_before = self.journal.closed();
-        let mut pipeline = Pipeline::new(self.client);
+impl Writer<'_, '_> {
+    /// Makes the open writes. Returns what it has done, and why it has ended early.
+    pub(super) fn write_all(context: &mut Context<'_>, run: &Run, journal: &mut Journal) -> (Tally, Option<Stop>) {
+        let has_stranded_elements = journal.count(&[WriteState::Skipped]) > 0;
+        let progress = context.global.progress();
+        let tally = Tally::default();
+        let mut writer = Writer { context, journal, run, progress, tally, has_stranded_elements, replacer: None };
+        let stop = writer.write_phases().err();
+        writer.progress.end();
+        (writer.tally, stop)
+    }
+
+    fn write_phases(&mut self) -> Result<(), Stop> {
+        let done_before = self.journal.count(&[WriteState::Done, WriteState::Skipped]);
+        let mut pipeline = Pipeline::new(&self.context.client);
         let mut next = self.journal.next_open()?;
         let mut previous_phase = None;
 
         while let Some(phase) = next.as_ref().map(|open| open.write.phase) {
             // The history of the earlier phases is long, and says nothing about the queues.
-            if phase == Phase::AbsentQueues
-                && previous_phase != Some(phase)
-                && matches!(self.earlier_run, EarlierRun::None)
-            {
+            if phase == Phase::AbsentQueues && previous_phase != Some(phase) && self.run.earlier.is_none() {
                 let revision = self.tally.revisions.iter().copied().fold(self.journal.revision, u64::max);
                 self.journal.set_revision(revision)?;
             }
@@ -107,9 +97,8 @@ impl Writer<'_> {
                     None => self.write_collection_alone(&batch[0])?,
                 }
             }
-            self.check_conflicts()?;
         }
-        Ok(())
+        if self.has_stopped() { Err(Stop::Conflict) } else { Ok(()) }
     }
 
     /// Writes batches of one phase until some must be written alone, and returns those. No request is open afterwards.
@@ -131,7 +120,7 @@ impl Writer<'_> {
                 }
             }
 
-            let Some(ended) = pipeline.wait(self.client).map_err(Error::Io)? else {
+            let Some(ended) = pipeline.wait(&mut self.context.client).map_err(Error::Io)? else {
                 return stop.map_or(Ok(alone), Err);
             };
             self.tally.unknown.extend(ended.write);
@@ -164,12 +153,16 @@ impl Writer<'_> {
                 continue;
             }
 
-            let Some(request) = self.request(&batch) else {
+            let request = match batch[0].write.action() {
+                Some(_) => Some(self.txn_request(&batch)),
+                None => self.load_request(&batch[0]),
+            };
+            let Some(request) = request else {
                 alone.push(batch);
                 break;
             };
             self.mark(&batch, WriteState::Sent)?;
-            pipeline.submit(self.client, request, batch);
+            pipeline.submit(&mut self.context.client, request, batch);
         }
         Ok(())
     }
@@ -178,7 +171,7 @@ impl Writer<'_> {
     fn take_batch(&mut self, next: &mut Option<Open>, phase: Phase) -> io::Result<Batch> {
         let mut batch = Batch::new();
         let mut size = TxnSize::default();
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.run.clock.unix_ms();
         while let Some(open) =
             next.take_if(|open| open.write.phase == phase && (size.add(&open.write) || batch.is_empty()))
         {
@@ -194,14 +187,6 @@ impl Writer<'_> {
         Ok(batch)
     }
 
-    /// `None`: the batch must be written alone.
-    fn request(&self, batch: &[Open]) -> Option<RequestOp> {
-        match batch[0].write.action() {
-            Some(_) => Some(self.txn_request(batch)),
-            None => self.load_request(&batch[0]),
-        }
-    }
-
     /// Returns the batch if it was refused because of one of its keys.
     fn on_ended(&mut self, ended: Ended<Batch>) -> Result<Option<Batch>, Stop> {
         if ended.tag[0].write.action().is_some() {
@@ -213,60 +198,56 @@ impl Writer<'_> {
     }
 
     fn check_going(&self) -> Result<(), Stop> {
-        self.check_conflicts()?;
-        if self.is_interrupted.load(Ordering::SeqCst) {
+        if self.has_stopped() {
+            return Err(Stop::Conflict);
+        }
+        if self.run.is_interrupted.load(Ordering::SeqCst) {
             return Err(Stop::Interrupted);
         }
-        Ok(self.memory.check()?)
-    }
-
-    fn check_conflicts(&self) -> Result<(), Stop> {
-        if self.has_stopped() { Err(Stop::Conflict) } else { Ok(()) }
+        Ok(self.context.memory.check()?)
     }
 
     /// Whether a conflict forbids any further write.
     pub(super) fn has_stopped(&self) -> bool {
-        self.tally.conflicts > 0 && !self.choices.is_partial
+        self.tally.conflicts > 0 && !self.run.is_partial
     }
 
     /// Whether a write needs no particular version of its key. A lock that someone has taken meanwhile is never overwritten.
     pub(super) fn overwrites(&self, write: &Write) -> bool {
-        (self.journal.head.is_forced || self.choices.is_forced) && !is_lock_key(write.key())
+        (self.journal.head.is_forced || self.run.is_forced) && !is_lock_key(&write.key)
     }
 
     pub(super) fn mark(&mut self, batch: &[Open], mark: WriteState) -> io::Result<()> {
-        self.journal.mark(batch.iter().map(|open| (open.index, mark)))
+        self.journal.mark(batch, |_| mark)
     }
 
     /// Notes that this run's request for a batch has certainly not run.
     pub(super) fn unmark(&mut self, batch: &[Open]) -> io::Result<()> {
-        self.journal.mark(
-            batch.iter().map(|open| (open.index, if open.was_sent { WriteState::Sent } else { WriteState::Pending })),
-        )
+        self.journal.mark(batch, |open| if open.was_sent { WriteState::Sent } else { WriteState::Pending })
     }
 
     /// Ends a write whose key would be gone without the mistake too.
     pub(super) fn leave(&mut self, open: &Open, why: &str) -> io::Result<()> {
-        self.print("leave", open.write.key(), why);
-        self.journal.mark([(open.index, WriteState::Done)])
+        self.print("leave", &open.write.key, why);
+        self.mark(slice::from_ref(open), WriteState::Done)
     }
 
     /// Reports a conflict. With `--partial`, that ends the write.
     pub(super) fn conflict(&mut self, open: &Open, why: &str) -> io::Result<()> {
         self.tally.conflicts += 1;
-        if !self.choices.is_partial {
-            self.print("conflict", open.write.key(), why);
+        if !self.run.is_partial {
+            self.print("conflict", &open.write.key, why);
             return Ok(());
         }
 
         self.has_stranded_elements |= open.write.action().is_none();
-        self.print("skip", open.write.key(), why);
-        self.journal.mark([(open.index, WriteState::Skipped)])
+        self.print("skip", &open.write.key, why);
+        self.mark(slice::from_ref(open), WriteState::Skipped)
     }
 
     fn print(&mut self, action: &str, key: &[u8], words: &str) {
         self.progress.end();
-        report(&step_line(self.global, action, key, words));
+        report(&step_line(self.context.global, action, key, words));
     }
 }
 

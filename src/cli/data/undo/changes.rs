@@ -1,0 +1,117 @@
+//! The result of the first stage: what a mistake has done to each key, and what has become of the key since.
+
+use super::packing::{Pack, pack_fields};
+use super::selection::Selection;
+use super::state::State;
+use super::sweeps::{Sweep, Sweeps};
+use super::versions::Versions;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use synod_engine::kv::Tree;
+use synod_proto::kv::WriteSpan;
+
+/// Later versions that are compared with the old one. If a key has had more, any of them may have been the same.
+pub(super) const REFILLS_MAX: usize = 8;
+
+/// Everything on which the decisions and the refusals depend.
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) selection: Selection,
+    /// The selected keys that the mistake has changed, and the elements of the collections among them.
+    pub(super) tracks: Tracks,
+    pub(super) versions: Versions,
+    pub(super) sweeps: Sweeps,
+    /// For each sweep, the number of its deletes that are undone.
+    pub(super) swept: BTreeMap<Sweep, u64>,
+    /// A sweep of which the named revisions have only some of the selected deletes.
+    pub(super) partly_named: Option<Sweep>,
+    /// A revision after the mistake in which the database of `--into` has got a key.
+    pub(super) target_used_in: Option<u64>,
+    /// The history has lost the named revisions up to this one.
+    pub(super) lost_up_to: Option<u64>,
+    /// Whether changes between the end of the files and the nodes' history are unknown.
+    pub(super) has_gap: bool,
+    /// The revision up to which the changes were read, and the cluster's Unix time after that.
+    pub(super) end: u64,
+    pub(super) now_ms: u64,
+}
+
+/// By key. There may be millions, so they are packed: one then takes less memory than its key took in the store.
+#[derive(Default)]
+pub(super) struct Tracks(Tree);
+
+/// One key. A state that is `None` is an absent key.
+#[derive(Default)]
+pub(super) struct Track {
+    /// Before the first undone change, and its bytes if it is a string.
+    pub(super) old: Option<State>,
+    pub(super) old_value: Bytes,
+    /// After the last undone change, and after the expiry of its value.
+    pub(super) left: Option<State>,
+    /// After the last change that was seen.
+    pub(super) current: Option<State>,
+    /// The last write that is not undone, in words, while `current` differs from `left`.
+    pub(super) later: Option<String>,
+    /// A write that is not undone, but that an undone change has replaced. Returning to `old` would take it back too.
+    pub(super) between: Option<String>,
+    /// Later states that may have been `old` again, written by an earlier undo. Bound: [`REFILLS_MAX`], and one more.
+    pub(super) refills: Vec<State>,
+    /// An undone revision whose write has also changed a key that the selection leaves out.
+    pub(super) split_in: Option<u64>,
+    /// Whether an undone write may have changed keys that the user may not read.
+    pub(super) has_hidden_side: bool,
+    pub(super) is_changed_once: bool,
+    /// Whether `old` is a collection, and the next version of its key was one too.
+    pub(super) was_edited_or_replaced: bool,
+}
+
+pack_fields!(Track: old old_value left current later between refills split_in has_hidden_side is_changed_once was_edited_or_replaced);
+
+impl Changes {
+    /// The large prefix deletes that the user has named, each by its first revision.
+    pub(super) fn named_prefix_deletes(&self) -> impl Iterator<Item = Sweep> {
+        let mistake = &self.selection.mistake;
+        let candidates = self.sweeps.prefix_deletes(mistake.after(), mistake.last().unwrap_or(0));
+        candidates.filter(|sweep| mistake.names(WriteSpan::single(sweep.after() + 1)))
+    }
+}
+
+impl Track {
+    pub(super) fn held_collection(&self) -> bool {
+        self.old.as_ref().is_some_and(State::is_collection)
+    }
+
+    pub(super) fn holds_collection(&self) -> bool {
+        self.current.as_ref().is_some_and(State::is_collection)
+    }
+}
+
+impl Tracks {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.0.contains(key)
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<Track> {
+        self.0.get(key).map(|mut packed| Track::unpack(&mut packed))
+    }
+
+    pub(super) fn insert(&mut self, key: &[u8], track: &Track) {
+        let mut packed = Vec::with_capacity(64 + track.old_value.len());
+        track.pack(&mut packed);
+        self.0.insert(key, &packed);
+    }
+
+    /// The key with this rank, and its track.
+    pub(super) fn at(&self, rank: usize) -> (Bytes, Track) {
+        let (key, mut packed) = self.0.at(rank).expect("the rank is below the length");
+        (Bytes::copy_from_slice(key), Track::unpack(&mut packed))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Bytes, Track)> {
+        self.0.iter().map(|(key, mut packed)| (Bytes::copy_from_slice(key), Track::unpack(&mut packed)))
+    }
+}

@@ -1,0 +1,340 @@
+//! Every reason for which an undo refuses, in the order of the checks. A refusal comes before the first write, so it changes
+//! nothing.
+//!
+//! Not here: the conflicts of single keys (`decide`), and running out of memory, which can happen at any time (`memory`).
+
+use super::args::UndoArgs;
+use super::changes::Changes;
+use super::context::rehearse;
+use super::error::{Shortfall, UndoError, is_forbidden};
+use super::operation::{JOURNAL_FILE_BYTES_MIN, Write};
+use super::plan::Plan;
+use super::selection::Selection;
+use super::sweeps::Sweep;
+use crate::cli::collection_writes::requests::node_status;
+use crate::cli::collection_writes::space::Fit;
+use crate::cli::data::history::OTHER_SOURCES;
+use crate::cli::data::show::confirm;
+use crate::cli::temp_dir::temp_dir;
+use crate::cli::{CliError, CliResult, Exit, archive};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io::{self, IsTerminal};
+use std::path::Path;
+use synod_client::ClusterId;
+use synod_client::blocking::{Client, Error};
+use synod_client::status::StatusView;
+use synod_command::console::counted;
+use synod_command::render::quote;
+use synod_engine::storage::{Disk, Files};
+use synod_proto::kv::txn::ACTIONS_MAX;
+use synod_proto::kv::{Action, Moment, Point, Range, RangeContent};
+use synod_proto::units::round_size;
+use synod_redis::database;
+
+const WAYS_ON: &str = "\
+Choose how to go on:
+  --into db=N  writes the old keys to an empty database, where a second worker can drain them
+  --force      prefers the old state, and overwrites what is in its way
+  --partial    skips the conflicts, and restores the other keys";
+/// A node writes the restored keys into its log, and then into a snapshot.
+const NODE_COPIES: u64 = 2;
+
+/// The undo would not be whole.
+fn incomplete(why: impl fmt::Display) -> CliError {
+    CliError::new(Exit::No, format!("nothing was changed, because {why}"))
+}
+
+fn must_ask(args: &UndoArgs) -> bool {
+    args.to.is_some() && !args.yes && !args.dry_run
+}
+
+pub(super) fn check_arguments(args: &UndoArgs) -> CliResult<()> {
+    // A relative time means a later point on each run, so a second run could delete what the first has restored.
+    if args.yes && !args.dry_run && matches!(args.to, Some(Point::Time(Moment::Ago(_)))) {
+        let words = "--yes needs a revision or date, because a relative time drifts; --dry-run prints the revision";
+        return Err(CliError::usage(words));
+    }
+    if must_ask(args) && !io::stdin().is_terminal() {
+        let words =
+            "cannot ask for confirmation because standard input is not a terminal; use --dry-run, and then --yes";
+        return Err(CliError::usage(words));
+    }
+    Ok(())
+}
+
+/// Checks that `--flush` stands for a flush, and that the user may know its record.
+pub(super) fn require_flush(flush: Option<u64>, status: &StatusView, args: &UndoArgs) -> CliResult<u64> {
+    let is_recorded_in_files = args.flush.flatten().is_some() && args.has_files();
+    if status.flushes.is_none() && !is_recorded_in_files {
+        return Err(CliError::not_done("the node does not name its flushes: that needs the right to read all keys"));
+    }
+    flush.ok_or_else(|| CliError::new(Exit::No, "no flush is known; `synod history` shows other deletes"))
+}
+
+pub(super) fn check_target_is_empty(client: &mut Client, selection: &Selection) -> Result<(), UndoError> {
+    let Some(db) = selection.target else { return Ok(()) };
+    for entry in client.entries(Range { content: RangeContent::Keys, ..Range::of_prefix(database::prefix(db)) }) {
+        let key = entry?.key;
+        if database::owner(&key) == Some(db) {
+            return Err(incomplete(format!("database {db} is not empty: it has the key {}", quote(&key))).into());
+        }
+    }
+    Ok(())
+}
+
+/// The refusal if the reading has ended early.
+pub(super) fn of_source(shortfall: Shortfall, args: &UndoArgs) -> CliError {
+    let files = match (&args.archive, &args.data_dir) {
+        (Some(path), _) => format!("the archive {}", path.display()),
+        (None, path) => format!("the directory {}", path.clone().unwrap_or_default().display()),
+    };
+    match shortfall {
+        Shortfall::Future { revision, end } => {
+            CliError::usage(format!("revision {revision} is in the future: the revision of the store is {end}"))
+        }
+        Shortfall::FlushLeftMemory => {
+            incomplete(format!("the nodes' memory no longer has all of this flush. {OTHER_SOURCES}"))
+        }
+        Shortfall::OtherCluster => CliError::new(Exit::Protocol, format!("{files} does not belong to this cluster")),
+        Shortfall::LostWrites => CliError::not_done(
+            "the files have writes that this cluster does not have: its nodes have restarted from old copies",
+        ),
+        Shortfall::FilesBeginLate { from, first, damage } => {
+            let why = damage.unwrap_or_else(|| format!("it begins at {first}"));
+            let others = "another node's directory, the archive or an older backup may have it";
+            CliError::not_done(format!("{files} does not reach back to {from}: {why}; {others}"))
+        }
+        Shortfall::FilesEndEarly { end, damage } => {
+            let next_step = damage.as_deref().unwrap_or(match args.archive {
+                Some(_) => "A write reaches the archive after about ten seconds, so try again",
+                None => "Name the directory of a node that is up to date",
+            });
+            incomplete(format!("{files} ends at revision {end}, and the nodes' history begins later. {next_step}"))
+        }
+        Shortfall::FilesEndBeforeDate(last) => CliError::not_done(format!("{files} ends at {last}")),
+        Shortfall::Misdated { revision, unix_ms } => CliError::not_done(archive::misdated(revision, unix_ms)),
+    }
+}
+
+/// Checks that the changes are the whole mistake (`undo-reports-no-half-source`), and that they fit `--into`.
+pub(super) fn check_changes(changes: &Changes, args: &UndoArgs) -> CliResult<()> {
+    if let Some(flush) = changes.selection.mistake.flush() {
+        check_flush(changes, flush)?;
+    } else if !args.partial {
+        check_revisions(changes)?;
+    }
+
+    if let Some(db) = changes.selection.target {
+        check_one_database(changes)?;
+        if !args.force {
+            check_target_was_unused(changes, db)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_flush(changes: &Changes, flush: u64) -> CliResult<()> {
+    let Changes { selection, sweeps, .. } = changes;
+    let is_selected = |db: &u8| selection.db.is_none_or(|only| only == *db);
+    if let Some(db) = sweeps.uncertain_databases(flush).find(is_selected) {
+        return Err(incomplete(format!(
+            "database {db} was flushed several times after revision {flush}, so the nodes no longer know whether that \
+             flush included it. --from db=N restores another database. {OTHER_SOURCES}"
+        )));
+    }
+    if sweeps.describe(flush).is_none() {
+        let words = format!("there was no flush after revision {flush}: each node logs the revision of a flush");
+        return Err(CliError::usage(words));
+    }
+    if let Some(db) = selection.db
+        && sweeps.keys(Sweep::Flush(flush), Some(db)) == Some(0)
+    {
+        return Err(CliError::usage(format!("that flush deleted no key of database {db}")));
+    }
+    check_all_found(changes, Sweep::Flush(flush))
+}
+
+fn check_revisions(changes: &Changes) -> CliResult<()> {
+    if let Some(lost) = changes.lost_up_to {
+        return Err(incomplete(format!(
+            "the history no longer has the changes up to revision {lost}. {OTHER_SOURCES}. --partial takes back only the \
+             later ones"
+        )));
+    }
+
+    for sweep in changes.named_prefix_deletes() {
+        if changes.sweeps.keys(sweep, None).is_none() {
+            return Err(incomplete(format!(
+                "revision {} has deleted a prefix that you may not read, or that the nodes have forgotten. \
+                 {OTHER_SOURCES}. --partial takes back only the keys that this revision shows",
+                sweep.after() + 1
+            )));
+        }
+        check_all_found(changes, sweep)?;
+    }
+
+    let (name, way_on) = match changes.partly_named {
+        None => return Ok(()),
+        Some(Sweep::Flush(flush)) => ("flush", format!("`synod undo --flush={flush}` as a user who may read all keys")),
+        Some(Sweep::PrefixDelete(after)) => ("prefix delete", format!("`synod undo {}`", after + 1)),
+    };
+    Err(incomplete(format!(
+        "these revisions are only a part of a {name}. Name all of them, or run {way_on}. --partial takes back only this part"
+    )))
+}
+
+/// Compares the deletes that were read with the number that the cluster has recorded, unless some are not wanted.
+fn check_all_found(changes: &Changes, sweep: Sweep) -> CliResult<()> {
+    let Changes { selection, sweeps, swept, .. } = changes;
+    let found = swept.get(&sweep).copied().unwrap_or(0);
+    match sweeps.keys(sweep, selection.db) {
+        Some(keys) if found < keys && !selection.has_bounds() && selection.user.is_none() => {
+            Err(incomplete(format!("only {found} of its {keys} keys were found. {OTHER_SOURCES}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_one_database(changes: &Changes) -> CliResult<()> {
+    let old = changes.tracks.iter().filter(|(_, track)| track.old.is_some());
+    let databases = BTreeSet::from_iter(old.filter_map(|(key, _)| database::owner(&key)));
+    if databases.len() <= 1 {
+        return Ok(());
+    }
+    let list = Vec::from_iter(databases.iter().map(|db| format!("db={db}"))).join(", ");
+    Err(CliError::usage(format!(
+        "--into takes the keys of one database, and these are of {list}; choose one with --from db=N"
+    )))
+}
+
+fn check_target_was_unused(changes: &Changes, db: u8) -> CliResult<()> {
+    let doubt = if let Some(revision) = changes.target_used_in {
+        format!("database {db} got a key in revision {revision}")
+    } else if changes.has_gap && changes.tracks.iter().any(|(_, track)| track.held_collection()) {
+        format!("neither the files nor the history show what database {db} has held lately")
+    } else {
+        return Ok(());
+    };
+    Err(incomplete(format!(
+        "{doubt}. If an earlier undo has filled it, its jobs would run twice. Otherwise add --force"
+    )))
+}
+
+/// Checks that the source has the elements of all collections that a flush has deleted.
+pub(super) fn check_flushed_collections(plan: &Plan) -> CliResult<()> {
+    let flush = plan.decisions.changes.selection.mistake.flush();
+    let (Some(_), Some(key)) = (flush, &plan.totals.first_missing) else { return Ok(()) };
+    let collections = format!("{} of this flush, such as {}", counted(plan.totals.missing, "collection"), quote(key));
+    Err(incomplete(format!("the nodes' memory lacks {collections}. {OTHER_SOURCES}")))
+}
+
+/// `undo-is-whole`
+pub(super) fn check_conflicts(plan: &Plan, args: &UndoArgs) -> CliResult<()> {
+    if plan.totals.conflicts == 0 || args.partial {
+        return Ok(());
+    }
+    Err(of_conflicts(plan.totals.conflicts, args.dry_run))
+}
+
+pub(super) fn of_conflicts(conflicts: u64, is_dry: bool) -> CliError {
+    let verb = if is_dry { "would be" } else { "was" };
+    CliError::new(Exit::No, format!("nothing {verb} changed, because of {}. {WAYS_ON}", counted(conflicts, "conflict")))
+}
+
+/// Checks that the user wants the writes, and that nothing foreseeable will stop them halfway.
+pub(super) fn check_writes(client: &mut Client, plan: &Plan, args: &UndoArgs) -> CliResult<()> {
+    let totals = &plan.totals;
+    if totals.writes > 0 && must_ask(args) && !confirm(&format!("Change {}?", counted(totals.writes, "key")))? {
+        return Err(CliError::new(Exit::No, "nothing was changed"));
+    }
+
+    // One transaction is refused as a whole by the cluster.
+    let status = node_status(client).unwrap_or_default();
+    if totals.transactions() > 1 && !args.partial {
+        check_quota(totals.peak_growth(), &status)?;
+        if status.users.as_deref() != Some("off") {
+            check_rights(client, plan)?;
+        }
+    }
+    if totals.bytes >= JOURNAL_FILE_BYTES_MIN {
+        check_disk(&temp_dir(), totals.bytes, &status).map_err(of_unsaved_journal)?;
+    }
+    Ok(())
+}
+
+fn check_quota(bytes: u64, status: &StatusView) -> CliResult<()> {
+    match Fit::of(status, 0, bytes) {
+        Fit::Exceeds(quota) if status.evict.is_empty() && bytes > 0 => {
+            let [bytes, quota] = [bytes, quota].map(round_size);
+            Err(CliError::not_done(format!(
+                "nothing was changed, because the old keys need {bytes}, which the quota of {quota} does not have free; \
+                 delete keys, raise --quota, or restore fewer with --prefix"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_rights(client: &mut Client, plan: &Plan) -> CliResult<()> {
+    let stand_in = |Write { key, lease, .. }| match lease {
+        Some(lease) => Action::put_with_lease(key, "", lease),
+        None => Action::del(key),
+    };
+    let mut stand_ins = plan.writes().map(stand_in).peekable();
+    while stand_ins.peek().is_some() {
+        // The writes themselves report any other failure, with the command that finishes.
+        if let Err(error) = rehearse(client, stand_ins.by_ref().take(ACTIONS_MAX).collect())
+            && is_forbidden(&error)
+            && let Error::NotDone(failure) = error
+        {
+            return Err(incomplete(format!("{}. --partial skips such keys", failure.detail)));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that `folder` has space for a file of `bytes`, and also for what a node on the same disk needs to take them back.
+fn check_disk(folder: &Path, bytes: u64, status: &StatusView) -> io::Result<()> {
+    let of_node = NODE_COPIES * bytes + status.disk_reserve_bytes.unwrap_or(0) + status.disk_withheld_bytes;
+    let free = Disk::read_only(folder).free_bytes()?;
+    if free >= bytes + of_node {
+        return Ok(());
+    }
+
+    let [bytes, of_node, free] = [bytes, of_node, free].map(round_size);
+    Err(io::Error::other(format!("it has {free} free, the file takes {bytes}, and a node there would need {of_node}")))
+}
+
+pub(super) fn of_unsaved_journal(error: io::Error) -> CliError {
+    CliError::not_done(format!(
+        "nothing was changed, because the old values cannot be saved in {}: {error}; set TMPDIR to another directory",
+        temp_dir().display()
+    ))
+}
+
+/// Checks for `--resume` that the cluster has the history for which a journal was made.
+pub(super) fn check_journal(client: &mut Client, path: &Path, cluster_id: u64, revision: u64) -> Result<(), UndoError> {
+    if client.revision()? < revision || client.cluster_id() != ClusterId::new(cluster_id) {
+        let words = format!("{} belongs to another cluster, or this one has lost writes since", path.display());
+        return Err(CliError::new(Exit::Protocol, words).into());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_saved_file_leaves_a_node_its_reserve() {
+        let folder = tempfile::tempdir().unwrap();
+        let free = Disk::read_only(folder.path()).free_bytes().unwrap();
+        let mut status = StatusView::default();
+        assert!(check_disk(folder.path(), free / 8, &status).is_ok());
+        assert!(check_disk(folder.path(), free / 2, &status).is_err());
+
+        status.disk_reserve_bytes = Some(free);
+        assert!(check_disk(folder.path(), free / 8, &status).is_err());
+    }
+}
