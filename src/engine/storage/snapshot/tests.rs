@@ -51,6 +51,7 @@ pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> S
             Action::Get { key: key() },
         ],
         otherwise: Vec::new(),
+        is_divisible: false,
     };
     let command = Command {
         writer: Writer::Client { id: 9, valid_until: LogTime(5_000) },
@@ -117,6 +118,7 @@ pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> S
     let effects = Effects {
         base: state.applied(),
         is_conditional: true,
+        is_divisible: false,
         may_touch_strings: true,
         encoded: encoded.finish(),
         reply: None,
@@ -154,6 +156,7 @@ pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> S
         let effects = Effects {
             base: state.applied(),
             is_conditional: false,
+            is_divisible: false,
             may_touch_strings: true,
             encoded: encoded.finish(),
             reply: None,
