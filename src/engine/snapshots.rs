@@ -32,6 +32,7 @@
 //!   of this node's snapshots. `write`: a snapshot that is being written. `retired`: files that are not needed any
 //!   more. `repair`: damage in files is repaired from memory. `from_memory`: a backup while that is impossible.
 //!   `disk_space`: how much of the disk is offered to writes, and which files go when it is short; `outlook` has its sums.
+//!   `flush_source`: which snapshot a backup replaces after a flush.
 //!
 //! `disk_space`, `exchange` and `repair` add methods to `Snapshots`, because they also take, retire and name snapshots.
 //!
@@ -40,6 +41,7 @@
 mod disk_space;
 mod exchange;
 mod fetched_file;
+mod flush_source;
 mod from_memory;
 mod info;
 mod outlook;
@@ -62,6 +64,7 @@ use crate::storage::unit::Position;
 use crate::storage::{Failure, Files, Storage, StorageError, unless_missing};
 use crate::thresholds::Thresholds;
 use disk_space::DiskState;
+use flush_source::FlushSource;
 use from_memory::MemoryBackup;
 use repair::Repair;
 use retired::RetiredFiles;
@@ -96,6 +99,9 @@ pub(super) struct Snapshots<Fs: Files> {
     since: Position,
     /// A snapshot is to be taken although the log has not grown enough.
     is_requested: bool,
+    /// The same for a client that waits for a backup.
+    is_backup_requested: bool,
+    flush_source: FlushSource,
     /// No snapshot is begun before this time: the disk was full.
     not_before: Time,
     write: Option<SnapshotWrite<Fs::File>>,
@@ -194,6 +200,8 @@ impl<Fs: Files> Snapshots<Fs> {
             kept,
             since: storage.wal().place_of(base),
             is_requested: false,
+            is_backup_requested: false,
+            flush_source: FlushSource::default(),
             not_before: Time::ZERO,
             write: None,
             retired: RetiredFiles::new(unusable.into_iter().map(|info| info.slot)),
@@ -341,11 +349,16 @@ impl<Fs: Files> Snapshots<Fs> {
         let slot = context.machine.state().snapshot_slot();
         if slot <= self.newest_slot() || !is_allowed {
             self.is_requested = false;
+            self.is_backup_requested = false;
             return false;
         }
-        let grown = context.storage.wal().bytes_from(self.since) + (context.copied() - self.copied_at_begin);
-        let is_useful = grown >= self.interval() && !self.waits_for_peer(context) || self.is_due_early(context);
-        context.now >= self.not_before && (self.is_requested || is_useful)
+        let is_useful = self.has_grown(context) && !self.waits_for_peer(context) || self.is_due_early(context);
+        context.now >= self.not_before && (self.is_requested || self.is_backup_requested || is_useful)
+    }
+
+    /// Whether the log has grown by an interval.
+    fn has_grown(&self, context: &TurnContext<'_, Fs>) -> bool {
+        context.storage.wal().bytes_from(self.since) + (context.copied() - self.copied_at_begin) >= self.interval()
     }
 
     /// `snapshot-in-transfer-stays`: whether the next snapshot waits because an existing one is being sent to a peer.
@@ -374,7 +387,10 @@ impl<Fs: Files> Snapshots<Fs> {
         let since = context.storage.wal().end().unwrap_or(self.since);
         let header = context.begin_snapshot();
         context.machine.snapshot_access().pace(&self.thresholds);
+        let is_for_backup = !self.is_requested && !self.has_grown(context) && !self.is_urgent();
+        self.flush_source.on_begin(context.machine.state(), self.is_backup_requested && is_for_backup);
         self.is_requested = false;
+        self.is_backup_requested = false;
         self.owed_bytes = 0;
         self.copied_at_begin = context.copied();
         self.copied_and_paid = context.copied();
@@ -456,8 +472,14 @@ impl<Fs: Files> Snapshots<Fs> {
 
         let bytes = write.written_bytes();
         let info = SnapshotInfo { slot, bytes, content: write.content(), at: Some(context.now) };
+        // Without an older snapshot, only a log from the first slot can stand in for it.
+        let has_older = self.kept.len() > 1 || (self.kept.len() == 1 && context.storage.wal().needs() == Slot::ZERO);
+        if self.flush_source.on_publish() && has_older {
+            self.retired.retire(self.kept.remove(0).slot, false);
+        } else {
+            self.since = write.since();
+        }
         self.kept.insert(0, info);
-        self.since = write.since();
         self.not_before = Time::ZERO;
         let took = context.now.since(write.began());
         context.note(Note::SnapshotTaken { slot, bytes, took });

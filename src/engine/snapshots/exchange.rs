@@ -98,7 +98,7 @@ impl<Fs: Files> Snapshots<Fs> {
         for slot in self.transfer.serve(&self.kept, &mut context.transfer())? {
             let is_coming = self.write.as_ref().is_some_and(|write| write.slot() >= slot);
             if !is_coming && context.machine.state().applied() >= slot {
-                self.request();
+                self.is_backup_requested = true;
             }
         }
         Ok(())
