@@ -20,6 +20,9 @@ const LIMITS_EVERY: Duration = Duration::from_secs(2);
 const BLOCK_BYTES_MIN: u64 = 2 << 20;
 /// Maximum number of blocks that one measurement allocates. Each costs a few microseconds.
 const BLOCKS_MAX: u64 = 256;
+/// The search for free blocks ends once only this fraction of the limit counts as used. That much overhead still leaves
+/// space for the default quota, so an emptied node does not lower it.
+const LIMIT_PER_UNSEARCHED: u64 = 4;
 /// The kernel needs eight bytes for each page of 4 KiB.
 const MAPPED_PER_PAGE_TABLE_BYTE: u64 = 512;
 
@@ -55,8 +58,7 @@ impl MemoryMeter {
 
     fn against_limits(&self, in_use: MemoryUse) -> Option<Memory> {
         let Memory { limit, used } = closest(self.limits, in_use, 0)?;
-        // Half of the memory is more than any reserve, so there is no need to know of more.
-        let reusable = self.reusable_bytes(in_use, used.saturating_sub(limit / 2));
+        let reusable = self.reusable_bytes(in_use, used.saturating_sub(limit / LIMIT_PER_UNSEARCHED));
         closest(self.limits, in_use, reusable)
     }
 
@@ -152,5 +154,14 @@ mod tests {
         };
         assert!(used_after_keeping_every(5) >= full, "gaps of 400 kB");
         assert!(used_after_keeping_every(100) < full - 16_000_000, "gaps of 10 MB");
+
+        // An emptied store leaves one large gap, below whatever was allocated last.
+        values.truncate(1);
+        let more = Vec::from_iter((0..2_000).map(|_| black_box(vec![1_u8; 100_000])));
+        let _last = black_box(vec![1_u8; 100_000]);
+        let limit = meter.gauge.read().unwrap().data;
+        meter.limits.data = Some(limit);
+        drop(more);
+        assert!(meter.measure(Time::ZERO).unwrap().used < limit / 3, "one gap of 200 MB");
     }
 }
