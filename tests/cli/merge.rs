@@ -3,7 +3,7 @@
 use crate::support::background::Background;
 use crate::support::redis::{REDIS_FLAGS, Redis};
 use crate::support::run::{self, Run};
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, directory, start_cluster};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -75,6 +75,25 @@ fn resumed_list_gets_the_part_in_flight_once() {
         cluster.synod(words).run_with(&saved).shows(code, "");
         assert_eq!(elements(&cluster, "l"), Vec::from_iter(merged.split(' ')), "{live}");
     }
+}
+
+#[test]
+fn signal_waits_for_the_part_in_flight() {
+    let cluster = start_cluster(1, &[&REDIS_FLAGS[..], &["--allow-faults"]].concat());
+    let folder = directory();
+    let jobs = Vec::from_iter((0..40).map(|number| format!("{number}{}", "x".repeat(100_000))));
+    let saved = json!({ "key": "mail", "type": "list", "elements": jobs });
+    std::fs::write(folder.path().join("saved"), saved.to_string()).expect("written");
+
+    // With a slow disk, the next part is in flight nearly all of the time.
+    let script = "synod debug 1 fault slow-sync 400ms 1m; synod import --merge --list-end right saved &
+        until [ $(synod list --count) = 1 ]; do sleep 0.02; done; sleep 0.2; kill $!; wait $!
+        synod debug 1 fault clear; synod put mark 1";
+    let mut shell = run::with_path("bash");
+    let said = shell.args(["-c", script]).envs(cluster.variables()).current_dir(&folder).run().ok().stderr;
+
+    let added = elements(&cluster, "mail").len();
+    assert!(said.contains(&format!("--after-element {added} ")), "{added}: {said}");
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Keeps a merge from adding the elements of a list twice.
 //!
 //! A list may have equal elements, so nothing says which of the saved ones it lacks. It gets all of them, and only if it
-//! holds none. An interrupted merge goes on from a count instead. The write that was in flight then has added its whole part
-//! or nothing, and the list shows which, unless all values of that part also occur in earlier parts.
+//! holds none. An interrupted merge goes on from a count instead. A signal waits for the write in flight, so that the count is
+//! exact. A write whose outcome stays unknown has added its whole part or nothing, and the list shows which, unless all values
+//! of that part also occur in earlier parts.
 
 use super::part::{ListEnd, Saved};
 use super::{Conflict, MergeError};
@@ -32,7 +33,24 @@ impl ListProgress {
         *self.lock() = place;
     }
 
-    /// Returns the place, and blocks the merge before its next part. For a process that is about to end.
+    /// Runs the write of the part at `place`, which returns the number of elements that it has added. Nobody reads the place
+    /// meanwhile.
+    pub(super) fn advance<E>(
+        &self,
+        mut place: ListPlace,
+        write: impl FnOnce() -> Result<Option<usize>, E>,
+    ) -> Result<Option<usize>, E> {
+        let mut guard = self.lock();
+        let added = write();
+        if let Ok(Some(count)) = added {
+            place.elements += count;
+        }
+        *guard = Some(place);
+        added
+    }
+
+    /// Waits for the write in flight, returns the place, and blocks the merge before its next part. For a process that is
+    /// about to end.
     pub(in crate::cli::import) fn freeze(&self) -> Option<ListPlace> {
         let guard = self.lock();
         let place = *guard;

@@ -303,10 +303,13 @@ impl Merger {
                 saved.ttl = live.page.ttl_ms.map_or(Ttl::Never, |ms| Ttl::After(ms.clamp(1, TTL_MS_MAX)));
             }
 
-            if is_list(entry) {
-                self.merged.list_progress.set(Some(ListPlace { line, elements: saved.done }));
-            }
-            if let Some(count) = self.write_part(entry, &saved, page)? {
+            let written = if is_list(entry) {
+                let progress = self.merged.list_progress.clone();
+                progress.advance(ListPlace { line, elements: saved.done }, || self.write_part(entry, &saved, page))?
+            } else {
+                self.write_part(entry, &saved, page)?
+            };
+            if let Some(count) = written {
                 saved.done += count;
                 advanced_at = Instant::now();
             } else if advanced_at.elapsed() < self.timeout {
