@@ -99,6 +99,23 @@ mod tests {
     }
 
     #[test]
+    fn usage_is_exact_without_the_cached_replies() {
+        let status = StatusView::from_json(&json!({
+            "quota_enforced": true, "quota_bytes": 1600, "quota_used_bytes": 1000, "cached_reply_bytes": 100, "data_bytes": 90,
+        }));
+        assert_eq!([700, 701].map(|new| Fit::of(&status, 0, new)), [Fit::Unknown, Fit::Exceeds(1600)]);
+    }
+
+    #[test]
+    fn lowered_quota_is_not_final() {
+        let status = StatusView::from_json(&json!({
+            "quota_enforced": true, "quota_lowered": true, "quota_bytes": 300, "own_quota_bytes": 500, "quota_used_bytes": 0,
+            "cached_reply_bytes": 0,
+        }));
+        assert_eq!([500, 501].map(|new| Fit::of(&status, 0, new)), [Fit::BesideOld, Fit::Exceeds(500)]);
+    }
+
+    #[test]
     fn staging_leaves_headroom() {
         for (used, old, new, expected) in [
             (1000, 500, 500, Fit::BesideOld),

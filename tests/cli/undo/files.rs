@@ -162,3 +162,51 @@ fn undo_refuses_before_memory_runs_out() {
     assert_eq!(site.count(""), 0);
     site.run(&format!("ulimit -d 500000; {command}")).reports(0, "changed 60 keys");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn segments_that_appear_meanwhile_are_read() {
+    let mut site = Site::start(&["--history-bytes", "1MiB"]);
+    site.fill("job:", 12_000, 1);
+    site.write(&["RPUSH queue job", "FLUSHALL"]);
+
+    let flags = site.data_dir();
+    let mut undo =
+        site.cluster.synod(["undo", "--flush", "--dry-run", "--timeout=30s"].into_iter().chain(flags.split(' ')));
+    let undo = undo.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
+    let pid = Pid::from_child(&undo);
+    site.run(&format!("while [[ $(ls -l /proc/{}/fd) != *wal-* ]]; do [ $SECONDS -lt 30 ]; done", undo.id())).ok();
+    kill_process(pid, Signal::STOP).expect("it is a child");
+
+    for _ in 0..8 {
+        site.fill("__db1__:page:", 50, 100_000);
+    }
+    kill_process(pid, Signal::CONT).expect("it is a child");
+    let ended = undo.wait_with_output().expect("it is a child");
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(said.contains("would change 12001 keys"), "{said}");
+}
+
+#[test]
+fn backups_keep_the_source_of_a_flush_until_the_log_has_grown() {
+    let mut site = Site::start(&["--snapshot-bytes", "4MiB"]);
+    let first_segment = site.cluster.data_dir(1).join("wal-0000000001.log");
+    wait_for("the log has lost its beginning", || {
+        site.fill("__db1__:page:", 10, 100_000);
+        !first_segment.exists()
+    });
+    site.take_snapshot();
+    site.write(&["SET order chair", "FLUSHDB"]);
+
+    let undo = format!("synod put mark 1; synod backup - >copy; synod undo --flush --dry-run {}", site.data_dir());
+    for _ in 0..3 {
+        site.run(&undo).shows(0, "restore\torder");
+    }
+
+    // Frequent backups do not keep the log from being truncated.
+    for _ in 0..6 {
+        site.fill("__db1__:page:", 10, 100_000);
+        site.run("synod backup - >copy").ok();
+    }
+    site.run(&undo).reports(3, "does not reach back");
+}

@@ -241,3 +241,35 @@ fn new_value_of_an_expired_key_is_left() {
         assert_eq!(actions(&site.run(&format!("synod undo --flush {flag}")).ok().stdout), ["leave beat"]);
     }
 }
+
+#[test]
+fn flush_within_a_transaction_is_the_last_flush() {
+    let mut site = Site::start(&[]);
+    site.write(&["SET session stolen", "FLUSHDB", "MSET order chair count 7"]);
+    site.redis.must("MULTI");
+    site.write(&["FLUSHDB", "SET count 0"]);
+    site.redis.whole_reply(&["EXEC"]);
+
+    for source in [String::new(), site.data_dir()] {
+        let planned = site.run(&format!("synod undo --flush --dry-run {source}")).shows(1, "changed again");
+        assert_eq!(actions(&planned.stdout), ["conflict count", "restore order"]);
+    }
+}
+
+#[test]
+fn into_passes_over_the_flush_of_its_target() {
+    let mut site = Site::start(&[]);
+    site.write(&["SELECT 5", "SET leftover 1", "SELECT 0", "RPUSH queue job", "FLUSHDB", "SELECT 5", "FLUSHDB"]);
+    assert_eq!(actions(&site.run("synod undo --flush --into db=5").ok().stdout), ["restore __db5__:queue"]);
+}
+
+#[test]
+fn repeat_revives_no_used_token() {
+    let mut site = Site::start(&[]);
+    site.write(&["MSET token 8 cached old", "FLUSHALL", "SET cached other", "DEL cached"]);
+    site.run("synod undo --flush").reports(0, "changed 2 keys");
+    site.write(&["DEL token"]);
+
+    assert_eq!(actions(&site.run("synod undo --flush").shows(1, "its old value again").stdout), ["conflict token"]);
+    site.run("synod undo --flush --force").reports(0, "changed 1 key");
+}

@@ -3,6 +3,7 @@
 mod collections;
 mod files;
 mod flushes;
+mod large;
 mod model;
 mod resume;
 mod sides;
@@ -215,7 +216,7 @@ fn the_printed_commands_undo_a_delete_and_then_the_import_before_it() {
 }
 
 #[test]
-fn a_delete_that_exceeds_the_history_is_undone_in_part_or_from_files() {
+fn deletes_that_exceed_the_history_are_undone_in_part_or_from_files() {
     let cluster = start_cluster(1, &["--history-bytes", "1MiB"]);
     let mut client = client(&cluster.addresses(), PATIENCE);
     // The deletes are revisions 4 to 6. The history holds one of them, and a part of another.
@@ -223,9 +224,9 @@ fn a_delete_that_exceeds_the_history_is_undone_in_part_or_from_files() {
         let puts = (0..1000).map(|number| Action::put(format!("app/{part}/{number}"), vec![b'v'; 600]));
         client.txn(Txn::default().then(puts)).expect("written");
     }
-    let (said, offer) = on_terminal(&cluster, "synod del --prefix app/ --yes");
-    assert!(said.contains("does not hold this whole change"), "{said}");
-    assert!(offer.is_none() && said.contains("add one of these flags to: synod undo 4..6 --prefix app/"), "{said}");
+    for part in 0..3 {
+        client.del_range(Range::of_prefix(format!("app/{part}/"))).expect("deleted");
+    }
     shell(&cluster, "synod undo 4..5").reports(3, "compacted");
     shell(&cluster, "synod undo --to 3 --prefix app/ --yes").reports(3, "compacted");
     shell(&cluster, "synod undo 6 --prefix app/ --dry-run").reports(0, "would change 1000 keys");

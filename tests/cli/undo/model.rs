@@ -81,7 +81,9 @@ impl Model {
             }
             let leaves_out_a_key = |at: &usize| self.0[*at].changed.iter().any(|other| !other.starts_with(prefix));
             let is_one_sided = self.at(self.last(), key).is_some() && own.iter().any(leaves_out_a_key);
-            if (is_untouched && !is_one_sided) || is_forced {
+            let was_back = (own[own.len() - 1] + 1..self.last()).any(|at| self.at(at, key) == old);
+            let is_used_up = was_back && self.at(self.last(), key).is_none();
+            if (is_untouched && !is_one_sided && !is_used_up) || is_forced {
                 writes.insert(key, old);
             } else {
                 skipped.insert(key);

@@ -19,7 +19,7 @@ fn stop_at_second_queue(site: &mut Site, value_bytes: usize) -> String {
     let mut producer = Redis::connect(site.cluster.redis_address(1));
     let undo = site.undo_beside("--flush", move || producer.must("RPUSH second new"));
 
-    let undo = undo.shows(1, "conflict\tsecond\t").reports(1, "stopped after 1501 of 1502 keys");
+    let undo = undo.shows(4, "conflict\tsecond\t").reports(4, "stopped after 1501 of 1502 keys");
     finishing_command(&undo)
 }
 
@@ -33,7 +33,7 @@ fn conflict_halfway_is_finished_without_a_repeated_job() {
         assert_eq!(std::fs::metadata(file).expect("it exists").permissions().mode() & 0o777, 0o600);
 
         site.write(&["LPOP first"]);
-        assert_eq!(actions(&site.run(&resume).reports(1, "--force").stdout), ["conflict second"]);
+        assert_eq!(actions(&site.run(&resume).reports(4, "--force").stdout), ["conflict second"]);
         assert_eq!(site.run(&format!("{resume} {flag}")).code, Some(code));
         assert_eq!([site.redis.ask("EXISTS first"), site.items("second")], [":0", second]);
         assert_eq!(site.saved_files(), [""; 0]);
@@ -101,7 +101,7 @@ fn queue_of_an_unknown_write_is_not_restored_twice() {
 
     wait_for("the write takes effect", || site.redis.ask("EXISTS queue") == ":1");
     site.write(&["LPOP queue", "LPOP queue"]);
-    site.run(&resume).shows(1, "an earlier run may have restored it");
+    site.run(&resume).shows(4, "an earlier run may have restored it");
     assert_eq!(site.redis.ask("EXISTS queue"), ":0");
 }
 
@@ -129,13 +129,42 @@ fn large_undo_needs_a_place_for_its_file() {
 
 #[test]
 fn undo_that_exceeds_the_quota_changes_nothing() {
+    // The old and the new keys each take 55% of the quota. Of small keys, that is mostly their overhead.
+    for (keys, value_bytes) in [(1_050, 1_000), (13_000, 1)] {
+        let mut site = Site::start(&["--quota", "2MiB"]);
+        site.fill("old:", keys, value_bytes);
+        site.write(&["FLUSHALL"]);
+        site.fill("new:", keys, value_bytes);
+
+        site.run("synod undo --flush").reports(3, "raise --quota");
+        assert_eq!(site.count("old:"), 0);
+    }
+}
+
+#[test]
+fn quota_counts_what_a_replacement_adds() {
+    let site = Site::start(&["--quota", "4MiB"]);
+    let large = site.fill("key:", 2_500, 1_000);
+    site.fill("key:", 2_500, 1);
+    let last = site.fill("new:", 2_000, 1_000);
+    let undo = format!("synod undo --to {large} --prefix key: --yes");
+
+    site.run(&undo).reports(3, "raise --quota");
+    assert_eq!(site.revision(), last);
+    site.run(&format!("synod del --prefix new: --yes; {undo}")).reports(0, "changed 2500 keys");
+}
+
+#[test]
+fn failure_halfway_does_not_exit_with_not_done() {
     let mut site = Site::start(&["--quota", "4MiB"]);
     site.fill("old:", 2_500, 1_000);
     site.write(&["FLUSHALL"]);
     site.fill("new:", 2_500, 1_000);
 
-    site.run("synod undo --flush").reports(3, "raise --quota");
-    assert_eq!(site.count("old:"), 0);
+    let undo = site.run("synod undo --flush --partial --timeout 2s").reports(4, "quota");
+    assert!(site.count("old:") > 0);
+    site.run(&format!("synod del --prefix new: --yes; {}", finishing_command(&undo))).ok();
+    assert_eq!(site.count("old:"), 2_500);
 }
 
 #[test]
@@ -148,7 +177,7 @@ fn wrong_file_is_refused() {
     let mut bytes = std::fs::read(file).expect("it can be read");
     *bytes.last_mut().expect("it is not empty") ^= 1;
     std::fs::write(file, bytes).expect("it can be written");
-    site.run(&format!("{resume} --force")).reports(3, "damaged");
+    site.run(&format!("{resume} --force")).reports(4, "damaged");
     site.run("echo text >other; synod undo --resume other").reports(2, "not a complete file");
     assert_eq!(site.items("second"), "new");
 }

@@ -21,20 +21,31 @@ fn one_side_of_a_revision_is_a_conflict() {
 }
 
 #[test]
-fn key_of_an_import_is_taken_back_alone() {
+fn key_of_an_import_or_pipeline_is_taken_back_alone() {
     let mut site = Site::start(&[]);
-    for source in [String::new(), site.data_dir()] {
-        site.write(&["MSET a old b old c old"]);
-        site.run(r#"printf '{"key":"%s","value":"new"}\n' a b c >lines; synod import lines"#).ok();
-        let imported = site.revision();
-        site.write(&["SET b later"]);
-        let undo = |flags: &str| site.run(&format!("synod undo {imported} {source} {flags}"));
+    let address = site.cluster.redis_address(1);
+    let pipeline = |commands: &str| {
+        format!(
+            "exec 3<>/dev/tcp/{}/{}; printf '{commands}' >lines; cat lines >&3; head -n 3 <&3",
+            address.ip(),
+            address.port()
+        )
+    };
+    for write in [
+        r#"printf '{"key":"%s","value":"new"}\n' a b c >lines; synod import lines"#.to_owned(),
+        pipeline(r"SET a new\r\nSET b new\r\nSET c new\r\n"),
+        pipeline(r"SET a new EX 999\r\nDEL b\r\nSET c new\r\n"),
+    ] {
+        for source in [String::new(), site.data_dir()] {
+            let written = site.write(&["MSET a old b old c old"]) + 1;
+            site.run(&write).ok();
+            assert_eq!(site.write(&["SET b later"]), written + 1, "they share a revision: {write}");
 
-        undo("--key a").reports(1, "--alone");
-        undo("--key a --alone").reports(0, "changed 1 key");
-        assert!(!undo("--key b").shows(1, "changed again").stderr.contains("--alone"));
-        undo("--key b --alone").shows(1, "changed again");
-        assert_eq!(site.run("synod get a b c").stdout, "a\told\nb\tlater\nc\tnew\n");
+            let undo = |key: &str| site.run(&format!("synod undo {written} {source} --key {key}"));
+            undo("a").reports(0, "changed 1 key");
+            undo("b").shows(1, "changed again");
+            assert_eq!(site.run("synod get a b c").stdout, "a\told\nb\tlater\nc\tnew\n");
+        }
     }
 }
 
@@ -66,14 +77,14 @@ fn transfer_is_not_taken_back_for_one_account() {
 fn user_who_cannot_see_the_other_side_needs_force_to_delete_a_collection() {
     let secured = Secured::start(1, &["shop write=shop/"], &[]);
     let mut redis = secured.redis("shop", 1);
-    redis.must("RPUSH shop/list a");
+    redis.must("RPUSH shop/draft a");
+    redis.must("RENAME shop/draft shop/list");
     redis.must("SET shop/text a");
 
     let undo = |words: &str| secured.synod("shop", &format!("undo --prefix shop/ {words}")).run();
-    undo("1").shows(1, "a key that you may not read");
-    undo("1 --alone --dry-run").reports(0, "would change 1 key");
-    undo("2").ok();
-    undo("1 --force").reports(0, "changed 1 key");
+    undo("2").shows(1, "a key that you may not read");
+    undo("3").ok();
+    undo("2 --force").reports(0, "changed 2 keys");
 }
 
 #[test]

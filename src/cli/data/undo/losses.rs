@@ -74,6 +74,10 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
         return Ok(Vec::new());
     };
 
+    // The deletes of a large prefix delete follow its revision.
+    let is_sweep = status.prefix_deletes.iter().any(|row| row.revision + 1 == *last);
+    let end = if is_sweep { status.revision } else { *last };
+
     // Reading the history downloads the old values, so the status decides first whether anything can be lost.
     let dropped = status.ended_collections_dropped_revision;
     let is_all_kept = status.revision >= *last && dropped.is_some_and(|dropped| dropped < *first);
@@ -86,8 +90,9 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
     };
 
     let mut ended = Vec::new();
-    each_change(global, client, &range, first - 1, *last, &mut |change| {
-        let is_own = revisions.binary_search(&change.change.revision).is_ok();
+    each_change(global, client, &range, first - 1, end, &mut |change| {
+        let is_swept = is_sweep && change.previous_version() < Some(*last);
+        let is_own = is_swept || revisions.binary_search(&change.change.revision).is_ok();
         if let Some((details, entry)) = change.before.and_then(|before| before.previous) {
             let state = State::of(&details, &entry)?;
             // A collection whose lease has ended would be gone anyway.

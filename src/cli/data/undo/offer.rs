@@ -3,13 +3,13 @@
 use super::losses;
 use super::revisions::Revisions;
 use crate::cli::Global;
-use crate::cli::data::history::OTHER_SOURCES;
+use crate::cli::data::history::{OTHER_SOURCES, last_revision};
 use crate::cli::global::cluster_flags;
 use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
 use synod_command::console::{print_error, print_note};
 use synod_command::render::field;
-use synod_proto::kv::Query;
+use synod_proto::kv::{Query, Range};
 use synod_proto::wire::{RequestOp, Served};
 
 /// The keys that a command may have replaced or deleted.
@@ -38,6 +38,11 @@ pub(super) fn print_command(
         return false;
     }
     revisions.sort_unstable();
+
+    // A large prefix delete is answered before the history has all of its keys.
+    if affected == Affected::AnyKeys {
+        let _ = last_revision(client, &Range::of_prefix(prefix.to_vec()));
+    }
 
     // An empty read just before the first revision shows whether the history still reaches it. If the cluster does not
     // answer, the command is printed anyway, because the user needs the revisions all the more.

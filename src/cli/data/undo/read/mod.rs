@@ -10,7 +10,6 @@ mod tracker;
 use super::changes::{Changes, REFILLS_MAX, Track, Tracks};
 use super::context::{Context, rehearse};
 use super::error::{Shortfall, UndoError, is_forbidden};
-use super::memory::Memory;
 use super::revisions::Revisions;
 use super::selection::{Mistake, Selection};
 use super::state::State;
