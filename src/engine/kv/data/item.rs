@@ -11,6 +11,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::{Done, SessionRef, ValueRef, Versioned};
 
@@ -249,6 +250,8 @@ pub enum ItemRef<'a> {
     Flush(Flush),
     /// A prefix delete whose keys are not all removed. They are absent like those of a flush.
     PrefixDelete(&'a PrefixDelete),
+    /// The cluster's users and settings.
+    ClusterConfig(&'a StoredConfig),
 }
 
 /// One item of a state that is loaded.
@@ -319,6 +322,8 @@ pub enum Item {
     PrefixDelete(PrefixDelete),
     /// See [`ItemRef::Flush`].
     Flush(Flush),
+    /// See [`ItemRef::ClusterConfig`].
+    ClusterConfig(Arc<StoredConfig>),
 }
 
 /// The digest of the content differs from the stated one.
@@ -336,6 +341,7 @@ impl Item {
     pub fn as_ref(&self) -> ItemRef<'_> {
         match self {
             Item::Configuration(configuration) => ItemRef::Configuration(configuration),
+            Item::ClusterConfig(stored) => ItemRef::ClusterConfig(stored),
             Item::Session(head) => ItemRef::Session(*head),
             Item::Client(head) => ItemRef::Client(*head),
             Item::User { number, name } => ItemRef::User { number: *number, name },
@@ -356,7 +362,7 @@ impl Item {
 }
 
 impl ItemRef<'_> {
-    /// Whether it is a user, a lease or a part of the map, which a restore keeps.
+    /// Whether it is the table, a user, a lease or a part of the map, which a restore keeps.
     pub fn is_data(self) -> bool {
         !matches!(
             self,
@@ -372,6 +378,7 @@ impl ItemRef<'_> {
     pub fn to_owned(self) -> Item {
         match self {
             ItemRef::Configuration(configuration) => Item::Configuration(Arc::new(configuration.clone())),
+            ItemRef::ClusterConfig(stored) => Item::ClusterConfig(Arc::new(stored.clone())),
             ItemRef::Session(head) => Item::Session(head),
             ItemRef::Client(head) => Item::Client(head),
             ItemRef::User { number, name } => Item::User { number, name: name.into() },
