@@ -13,6 +13,8 @@ use synod_proto::kv::WriteSpan;
 /// Later versions that are compared with the old one. If a key has had more, any of them may have been the same.
 pub(super) const REFILLS_MAX: usize = 8;
 
+const PACKED_VALUE_BYTES_MAX: usize = 4 << 10;
+
 /// Everything on which the decisions and the refusals depend.
 #[derive(Default)]
 pub(super) struct Changes {
@@ -38,7 +40,11 @@ pub(super) struct Changes {
 
 /// By key. There may be millions, so they are packed: one then takes less memory than its key took in the store.
 #[derive(Default)]
-pub(super) struct Tracks(Tree);
+pub(super) struct Tracks {
+    packed: Tree,
+    /// The old values that would be slow to pack again at each change of their key.
+    large_values: BTreeMap<Bytes, Bytes>,
+}
 
 /// One key. A state that is `None` is an absent key.
 #[derive(Default)]
@@ -88,30 +94,39 @@ impl Track {
 
 impl Tracks {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.packed.len()
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
-        self.0.contains(key)
+        self.packed.contains(key)
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Track> {
-        self.0.get(key).map(|mut packed| Track::unpack(&mut packed))
+        Some(self.unpack(key, self.packed.get(key)?))
     }
 
-    pub(super) fn insert(&mut self, key: &[u8], track: &Track) {
-        let mut packed = Vec::with_capacity(64 + track.old_value.len());
-        track.pack(&mut packed);
-        self.0.insert(key, &packed);
-    }
-
-    /// The key with this rank, and its track.
-    pub(super) fn at(&self, rank: usize) -> (Bytes, Track) {
-        let (key, mut packed) = self.0.at(rank).expect("the rank is below the length");
-        (Bytes::copy_from_slice(key), Track::unpack(&mut packed))
+    /// The keys from this rank on, in order.
+    pub(super) fn iter_from(&self, rank: usize) -> impl Iterator<Item = (Bytes, Track)> {
+        self.packed.ranks(rank..self.len()).map(|(key, packed)| (Bytes::copy_from_slice(key), self.unpack(key, packed)))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Bytes, Track)> {
-        self.0.iter().map(|(key, mut packed)| (Bytes::copy_from_slice(key), Track::unpack(&mut packed)))
+        self.iter_from(0)
+    }
+
+    pub(super) fn insert(&mut self, key: &[u8], mut track: Track) {
+        if track.old_value.len() > PACKED_VALUE_BYTES_MAX {
+            // The copy lets go of the reply that the value came in.
+            let value = std::mem::take(&mut track.old_value);
+            self.large_values.entry(Bytes::copy_from_slice(key)).or_insert_with(|| Bytes::copy_from_slice(&value));
+        }
+        let mut packed = Vec::with_capacity(64 + track.old_value.len());
+        track.pack(&mut packed);
+        self.packed.insert(key, &packed);
+    }
+
+    fn unpack(&self, key: &[u8], mut packed: &[u8]) -> Track {
+        let track = Track::unpack(&mut packed);
+        Track { old_value: self.large_values.get(key).cloned().unwrap_or(track.old_value), ..track }
     }
 }

@@ -96,7 +96,8 @@ impl Decisions {
         // These are the conflicts that `--force` accepts.
         let mut risks = self.what_is_destroyed(key, track);
         risks.extend(self.what_is_repeated(key, track));
-        if write.content.is_some() && old.is_some_and(|old| self.changes.versions.was_edited(key, old.version)) {
+        let old_version = old.and_then(|old| self.changes.versions.get(key, old.version));
+        if write.content.is_some() && old_version.is_some_and(|version| version.was_edited) {
             risks.push("its elements were edited".into());
         }
         if !risks.is_empty() && !self.is_forced {
@@ -145,7 +146,11 @@ impl Decisions {
         match &old.expires {
             Expires::At(unix_ms) if unix_ms <= now_ms => Some(format!("its TTL ended at {}", format_date(*unix_ms))),
             Expires::WithEndedLease(id) => Some(format!("its lease {} has ended", quote(id))),
-            _ => versions.has_expired(key, old.version).then(|| "the TTLs of all its fields have ended".into()),
+            _ => versions
+                .get(key, old.version)?
+                .content
+                .is_none()
+                .then(|| "the TTLs of all its fields have ended".into()),
         }
     }
 
@@ -202,8 +207,7 @@ impl Decisions {
     /// Whether the only undone change, which the user has named, has created the key or replaced all of it.
     fn is_written_whole(&self, key: &Bytes, track: &Track) -> bool {
         let Changes { selection, versions, .. } = &self.changes;
-        let is_replaced =
-            |old: &State| versions.total(key, old.version).is_some() && !versions.was_edited(key, old.version);
+        let is_replaced = |old: &State| versions.get(key, old.version).is_some_and(|version| !version.was_edited);
         let is_whole = track.old.as_ref().is_none_or(|old| !old.is_collection() || is_replaced(old));
         matches!(selection.mistake, Mistake::Revisions(_)) && track.is_changed_once && is_whole
     }
@@ -229,7 +233,7 @@ impl Decisions {
     fn possible_refill<'t>(&self, key: &Bytes, track: &'t Track) -> Option<&'t State> {
         let versions = &self.changes.versions;
         track.refills.iter().find(|refill| {
-            let is_unknown = track.refills.len() > REFILLS_MAX || versions.total(key, refill.version).is_none();
+            let is_unknown = track.refills.len() > REFILLS_MAX || versions.get(key, refill.version).is_none();
             is_unknown || versions.is_same(key, track.old.as_ref(), Some(refill))
         })
     }

@@ -1,5 +1,6 @@
 //! The warnings of commands that end collections which no undo can restore. They appear only if there is such a collection.
 
+use super::context::ask_all;
 use super::state::State;
 use super::versions::page_of;
 use crate::cli::collection_writes::requests::node_status;
@@ -7,7 +8,7 @@ use crate::cli::data::history::{OTHER_SOURCES, each_change};
 use crate::cli::{Global, du};
 use bytes::Bytes;
 use synod_client::Cause;
-use synod_client::blocking::{Client, Error, Pipeline};
+use synod_client::blocking::{Client, Error};
 use synod_command::console::{counted, print_note};
 use synod_command::render::quote;
 use synod_gateway::views::sizes::{CollectionSum, SizesView};
@@ -109,26 +110,21 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
 
 /// Asks the node for each of these versions, without their elements.
 fn probe(client: &mut Client, ended: Vec<(Bytes, State)>) -> Result<Vec<Loss>, Error> {
-    let mut ended = ended.into_iter();
-    let mut pipeline = Pipeline::new(client);
     let mut losses = Vec::new();
-    loop {
-        while pipeline.has_space()
-            && let Some((key, state)) = ended.next()
-        {
-            match state.obstacle(&key) {
-                Some(why) => losses.push(Loss { key, why, is_in_files: false }),
-                None => {
-                    let beyond_the_end =
-                        RequestOp::Elements { key: key.clone(), version: state.version, rank: COUNT_MAX };
-                    pipeline.submit(client, beyond_the_end, key);
-                }
-            }
-        }
-
-        let Some(probed) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(losses) };
-        if page_of(probed.end)?.is_none() {
-            losses.push(Loss { key: probed.tag, why: "it does not fit into --history-bytes", is_in_files: true });
+    let mut probes = Vec::new();
+    for (key, state) in ended {
+        let beyond_the_end = RequestOp::Elements { key: key.clone(), version: state.version, rank: COUNT_MAX };
+        match state.obstacle(&key) {
+            Some(why) => losses.push(Loss { key, why, is_in_files: false }),
+            None => probes.push((beyond_the_end, key)),
         }
     }
+
+    ask_all(client, probes.into_iter(), |key, end| {
+        if page_of(end)?.is_none() {
+            losses.push(Loss { key, why: "it does not fit into --history-bytes", is_in_files: true });
+        }
+        Ok(None)
+    })?;
+    Ok(losses)
 }

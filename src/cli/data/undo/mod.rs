@@ -14,7 +14,6 @@ mod args;
 mod changes;
 mod context;
 mod decide;
-mod error;
 pub(super) mod losses;
 mod memory;
 mod offer;
@@ -42,14 +41,14 @@ use super::show::show_error;
 use crate::cli::collection_writes::requests::node_status;
 use crate::cli::collection_writes::usage::overheads_of;
 use crate::cli::{CliError, CliResult, Exit, Global};
-use context::Context;
+use context::{Context, UndoError, is_forbidden};
 use decide::Decisions;
-use error::{UndoError, is_forbidden};
 use memory::Memory;
 use plan::Plan;
 use report::Summary;
 use selection::{Mistake, Selection};
 use sweeps::Sweeps;
+use synod_client::blocking::Client;
 use synod_command::console::{print_error, print_note};
 use synod_proto::kv::Range;
 
@@ -57,12 +56,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let range = args.range()?;
     refusals::check_arguments(args)?;
 
-    let mut context = Context { global, args, client: global.client()?, memory: Memory::new() };
-    let ended = match &args.resume {
-        Some(path) => write::resume(&mut context, path),
-        None => undo(&mut context, range.clone()),
-    };
-    match ended {
+    match run(global, args, global.client()?, range.clone()) {
         Ok(exit) => Ok(exit),
         Err(UndoError::Local(error)) => Err(error),
         Err(UndoError::Source(shortfall)) => Err(refusals::of_source(shortfall, args)),
@@ -80,16 +74,18 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     }
 }
 
-fn undo(context: &mut Context<'_>, range: Range) -> Result<Exit, UndoError> {
-    let Context { global, args, .. } = *context;
-
+fn run(global: &Global, args: &UndoArgs, mut client: Client, range: Range) -> Result<Exit, UndoError> {
     // After a read, the node has applied every flush that was acknowledged before.
-    context.client.revision()?;
-    let status =
-        node_status(&mut context.client).ok_or_else(|| CliError::not_done("no node has answered with its status"))?;
-    let sweeps = Sweeps::of(&status);
+    client.revision()?;
+    let status = node_status(&mut client).ok_or_else(|| CliError::not_done("no node has answered with its status"))?;
+    let context = &mut Context { global, args, client, status, memory: Memory::new() };
+    if let Some(path) = &args.resume {
+        return write::resume(context, path);
+    }
+
+    let sweeps = Sweeps::of(&context.status);
     let mistake = if let Some(named) = args.flush {
-        Mistake::Flush(refusals::require_flush(named.or(sweeps.newest_flush(args.from, args.into)), &status, args)?)
+        Mistake::Flush(refusals::require_flush(named.or(sweeps.newest_flush(args.from, args.into)), context)?)
     } else if let Some(point) = args.to {
         Mistake::After(read::revision_of(context, point)?)
     } else {
@@ -98,14 +94,13 @@ fn undo(context: &mut Context<'_>, range: Range) -> Result<Exit, UndoError> {
     let selection = Selection { mistake, range, db: args.from, user: args.user.clone(), target: args.into };
     refusals::check_target_is_empty(&mut context.client, &selection)?;
 
-    // The status has the number of keys only for users who may read them all.
-    let changes = read::changes(context, selection, sweeps, status.keys.is_some())?;
+    let changes = read::changes(context, &selection, &sweeps)?;
     if let Some(words) = changes.selection.mistake.flush().and_then(|flush| changes.sweeps.describe(flush)) {
         print_note(words);
     }
     refusals::check_changes(&changes, args)?;
 
-    let plan = Plan::new(Decisions::new(changes, args.force), overheads_of(&status));
+    let plan = Plan::new(Decisions::new(changes, args.force), overheads_of(&context.status));
     refusals::check_flushed_collections(&plan)?;
     let summary = Summary::of(&plan, args);
     report::print_steps(global, &plan, args)?;

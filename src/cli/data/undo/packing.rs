@@ -4,9 +4,7 @@ use bytes::{Buf, Bytes};
 
 pub(super) trait Pack {
     fn pack(&self, out: &mut Vec<u8>);
-    fn unpack(from: &mut &[u8]) -> Self
-    where
-        Self: Sized;
+    fn unpack(from: &mut &[u8]) -> Self;
 }
 
 /// Packs a struct as its fields, one after the other.
@@ -75,7 +73,10 @@ impl Pack for String {
 
 impl<T: Pack> Pack for Option<T> {
     fn pack(&self, out: &mut Vec<u8>) {
-        pack_all(self.as_slice(), out);
+        self.is_some().pack(out);
+        if let Some(inner) = self {
+            inner.pack(out);
+        }
     }
 
     fn unpack(from: &mut &[u8]) -> Option<T> {
@@ -85,17 +86,13 @@ impl<T: Pack> Pack for Option<T> {
 
 impl<T: Pack> Pack for Vec<T> {
     fn pack(&self, out: &mut Vec<u8>) {
-        pack_all(self, out);
+        (self.len() as u64).pack(out);
+        for item in self {
+            item.pack(out);
+        }
     }
 
     fn unpack(from: &mut &[u8]) -> Vec<T> {
         (0..u64::unpack(from)).map(|_| T::unpack(from)).collect()
-    }
-}
-
-fn pack_all(items: &[impl Pack], out: &mut Vec<u8>) {
-    (items.len() as u64).pack(out);
-    for item in items {
-        item.pack(out);
     }
 }

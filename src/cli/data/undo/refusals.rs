@@ -5,8 +5,7 @@
 
 use super::args::UndoArgs;
 use super::changes::Changes;
-use super::context::rehearse;
-use super::error::{Shortfall, UndoError, is_forbidden};
+use super::context::{Context, Shortfall, UndoError, rehearse};
 use super::operation::{JOURNAL_FILE_BYTES_MIN, Write};
 use super::plan::Plan;
 use super::selection::Selection;
@@ -21,15 +20,16 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, IsTerminal};
 use std::path::Path;
-use synod_client::ClusterId;
 use synod_client::blocking::{Client, Error};
 use synod_client::status::StatusView;
+use synod_client::{Cause, ClusterId};
 use synod_command::console::counted;
 use synod_command::render::quote;
 use synod_engine::storage::{Disk, Files};
 use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, Moment, Point, Range, RangeContent};
 use synod_proto::units::round_size;
+use synod_proto::wire::Code;
 use synod_redis::database;
 
 const WAYS_ON: &str = "\
@@ -56,17 +56,16 @@ pub(super) fn check_arguments(args: &UndoArgs) -> CliResult<()> {
         return Err(CliError::usage(words));
     }
     if must_ask(args) && !io::stdin().is_terminal() {
-        let words =
-            "cannot ask for confirmation because standard input is not a terminal; use --dry-run, and then --yes";
-        return Err(CliError::usage(words));
+        let words = "cannot ask for confirmation because standard input is not a terminal";
+        return Err(CliError::usage(format!("{words}; use --dry-run, and then --yes")));
     }
     Ok(())
 }
 
 /// Checks that `--flush` stands for a flush, and that the user may know its record.
-pub(super) fn require_flush(flush: Option<u64>, status: &StatusView, args: &UndoArgs) -> CliResult<u64> {
-    let is_recorded_in_files = args.flush.flatten().is_some() && args.has_files();
-    if status.flushes.is_none() && !is_recorded_in_files {
+pub(super) fn require_flush(flush: Option<u64>, context: &Context<'_>) -> CliResult<u64> {
+    let is_recorded_in_files = context.args.flush.flatten().is_some() && context.args.has_files();
+    if context.status.flushes.is_none() && !is_recorded_in_files {
         return Err(CliError::not_done("the node does not name its flushes: that needs the right to read all keys"));
     }
     flush.ok_or_else(|| CliError::new(Exit::No, "no flush is known; `synod history` shows other deletes"))
@@ -100,19 +99,19 @@ pub(super) fn of_source(shortfall: Shortfall, args: &UndoArgs) -> CliError {
         Shortfall::LostWrites => CliError::not_done(
             "the files have writes that this cluster does not have: its nodes have restarted from old copies",
         ),
-        Shortfall::FilesBeginLate { from, first, damage } => {
+        Shortfall::BeginLate { from, first, damage } => {
             let why = damage.unwrap_or_else(|| format!("it begins at {first}"));
             let others = "another node's directory, the archive or an older backup may have it";
             CliError::not_done(format!("{files} does not reach back to {from}: {why}; {others}"))
         }
-        Shortfall::FilesEndEarly { end, damage } => {
+        Shortfall::EndEarly { end, damage } => {
             let next_step = damage.as_deref().unwrap_or(match args.archive {
                 Some(_) => "A write reaches the archive after about ten seconds, so try again",
                 None => "Name the directory of a node that is up to date",
             });
             incomplete(format!("{files} ends at revision {end}, and the nodes' history begins later. {next_step}"))
         }
-        Shortfall::FilesEndBeforeDate(last) => CliError::not_done(format!("{files} ends at {last}")),
+        Shortfall::EndBeforeDate(last) => CliError::not_done(format!("{files} ends at {last}")),
         Shortfall::Misdated { revision, unix_ms } => CliError::not_done(archive::misdated(revision, unix_ms)),
     }
 }
@@ -126,10 +125,7 @@ pub(super) fn check_changes(changes: &Changes, args: &UndoArgs) -> CliResult<()>
     }
 
     if let Some(db) = changes.selection.target {
-        check_one_database(changes)?;
-        if !args.force {
-            check_target_was_unused(changes, db)?;
-        }
+        check_target(changes, db, args.force)?;
     }
     Ok(())
 }
@@ -157,19 +153,15 @@ fn check_flush(changes: &Changes, flush: u64) -> CliResult<()> {
 
 fn check_revisions(changes: &Changes) -> CliResult<()> {
     if let Some(lost) = changes.lost_up_to {
-        return Err(incomplete(format!(
-            "the history no longer has the changes up to revision {lost}. {OTHER_SOURCES}. --partial takes back only the \
-             later ones"
-        )));
+        let why = format!("the history no longer has the changes up to revision {lost}");
+        return Err(incomplete(format!("{why}. {OTHER_SOURCES}. --partial takes back only the later ones")));
     }
 
     for sweep in changes.named_prefix_deletes() {
         if changes.sweeps.keys(sweep, None).is_none() {
-            return Err(incomplete(format!(
-                "revision {} has deleted a prefix that you may not read, or that the nodes have forgotten. \
-                 {OTHER_SOURCES}. --partial takes back only the keys that this revision shows",
-                sweep.after() + 1
-            )));
+            let revision = sweep.after() + 1;
+            let why = format!("revision {revision} deleted a prefix that you may not read, or that the nodes forgot");
+            return Err(incomplete(format!("{why}. {OTHER_SOURCES}. --partial takes back only its first keys")));
         }
         check_all_found(changes, sweep)?;
     }
@@ -179,9 +171,8 @@ fn check_revisions(changes: &Changes) -> CliResult<()> {
         Some(Sweep::Flush(flush)) => ("flush", format!("`synod undo --flush={flush}` as a user who may read all keys")),
         Some(Sweep::PrefixDelete(after)) => ("prefix delete", format!("`synod undo {}`", after + 1)),
     };
-    Err(incomplete(format!(
-        "these revisions are only a part of a {name}. Name all of them, or run {way_on}. --partial takes back only this part"
-    )))
+    let why = format!("these revisions are only a part of a {name}");
+    Err(incomplete(format!("{why}. Name all of them, or run {way_on}. --partial takes back only this part")))
 }
 
 /// Compares the deletes that were read with the number that the cluster has recorded, unless some are not wanted.
@@ -196,29 +187,25 @@ fn check_all_found(changes: &Changes, sweep: Sweep) -> CliResult<()> {
     }
 }
 
-fn check_one_database(changes: &Changes) -> CliResult<()> {
+fn check_target(changes: &Changes, db: u8, is_forced: bool) -> CliResult<()> {
     let old = changes.tracks.iter().filter(|(_, track)| track.old.is_some());
     let databases = BTreeSet::from_iter(old.filter_map(|(key, _)| database::owner(&key)));
-    if databases.len() <= 1 {
-        return Ok(());
+    if databases.len() > 1 {
+        let list = Vec::from_iter(databases.iter().map(|db| format!("db={db}"))).join(", ");
+        let words = format!("--into takes the keys of one database, and these are of {list}");
+        return Err(CliError::usage(format!("{words}; choose one with --from db=N")));
     }
-    let list = Vec::from_iter(databases.iter().map(|db| format!("db={db}"))).join(", ");
-    Err(CliError::usage(format!(
-        "--into takes the keys of one database, and these are of {list}; choose one with --from db=N"
-    )))
-}
 
-fn check_target_was_unused(changes: &Changes, db: u8) -> CliResult<()> {
-    let doubt = if let Some(revision) = changes.target_used_in {
-        format!("database {db} got a key in revision {revision}")
-    } else if changes.has_gap && changes.tracks.iter().any(|(_, track)| track.held_collection()) {
-        format!("neither the files nor the history show what database {db} has held lately")
-    } else {
-        return Ok(());
+    let doubt = match changes.target_used_in {
+        _ if is_forced => return Ok(()),
+        Some(revision) => format!("database {db} got a key in revision {revision}"),
+        None if changes.has_gap && changes.tracks.iter().any(|(_, track)| track.held_collection()) => {
+            format!("neither the files nor the history show what database {db} has held lately")
+        }
+        None => return Ok(()),
     };
-    Err(incomplete(format!(
-        "{doubt}. If an earlier undo has filled it, its jobs would run twice. Otherwise add --force"
-    )))
+    let risk = "If an earlier undo has filled it, its jobs would run twice";
+    Err(incomplete(format!("{doubt}. {risk}. Otherwise add --force")))
 }
 
 /// Checks that the source has the elements of all collections that a flush has deleted.
@@ -231,10 +218,12 @@ pub(super) fn check_flushed_collections(plan: &Plan) -> CliResult<()> {
 
 /// `undo-is-whole`
 pub(super) fn check_conflicts(plan: &Plan, args: &UndoArgs) -> CliResult<()> {
-    if plan.totals.conflicts == 0 || args.partial {
-        return Ok(());
+    let conflicts = plan.totals.conflicts;
+    if conflicts > 0 && !args.partial {
+        Err(of_conflicts(conflicts, args.dry_run))
+    } else {
+        Ok(())
     }
-    Err(of_conflicts(plan.totals.conflicts, args.dry_run))
 }
 
 pub(super) fn of_conflicts(conflicts: u64, is_dry: bool) -> CliError {
@@ -264,16 +253,12 @@ pub(super) fn check_writes(client: &mut Client, plan: &Plan, args: &UndoArgs) ->
 }
 
 fn check_quota(bytes: u64, status: &StatusView) -> CliResult<()> {
-    match Fit::of(status, 0, bytes) {
-        Fit::Exceeds(quota) if status.evict.is_empty() && bytes > 0 => {
-            let [bytes, quota] = [bytes, quota].map(round_size);
-            Err(CliError::not_done(format!(
-                "nothing was changed, because the old keys need {bytes}, which the quota of {quota} does not have free; \
-                 delete keys, raise --quota, or restore fewer with --prefix"
-            )))
-        }
-        _ => Ok(()),
-    }
+    // A cache makes room by itself.
+    let (Fit::Exceeds(quota), 1.., []) = (Fit::of(status, 0, bytes), bytes, &status.evict[..]) else { return Ok(()) };
+    let [bytes, quota] = [bytes, quota].map(round_size);
+    let why = format!("the old keys need {bytes}, which the quota of {quota} does not have free");
+    let ways_on = "delete keys, raise --quota, or restore fewer with --prefix";
+    Err(CliError::not_done(format!("nothing was changed, because {why}; {ways_on}")))
 }
 
 fn check_rights(client: &mut Client, plan: &Plan) -> CliResult<()> {
@@ -284,9 +269,8 @@ fn check_rights(client: &mut Client, plan: &Plan) -> CliResult<()> {
     let mut stand_ins = plan.writes().map(stand_in).peekable();
     while stand_ins.peek().is_some() {
         // The writes themselves report any other failure, with the command that finishes.
-        if let Err(error) = rehearse(client, stand_ins.by_ref().take(ACTIONS_MAX).collect())
-            && is_forbidden(&error)
-            && let Error::NotDone(failure) = error
+        if let Err(Error::NotDone(failure)) = rehearse(client, stand_ins.by_ref().take(ACTIONS_MAX).collect())
+            && failure.cause == Cause::Code(Code::Forbidden)
         {
             return Err(incomplete(format!("{}. --partial skips such keys", failure.detail)));
         }
@@ -307,10 +291,8 @@ fn check_disk(folder: &Path, bytes: u64, status: &StatusView) -> io::Result<()> 
 }
 
 pub(super) fn of_unsaved_journal(error: io::Error) -> CliError {
-    CliError::not_done(format!(
-        "nothing was changed, because the old values cannot be saved in {}: {error}; set TMPDIR to another directory",
-        temp_dir().display()
-    ))
+    let why = format!("the old values cannot be saved in {}: {error}", temp_dir().display());
+    CliError::not_done(format!("nothing was changed, because {why}; set TMPDIR to another directory"))
 }
 
 /// Checks for `--resume` that the cluster has the history for which a journal was made.

@@ -14,10 +14,6 @@ pub(super) struct Revisions {
 }
 
 impl Revisions {
-    pub(super) fn contains(self, revision: u64) -> bool {
-        (self.first..=self.last).contains(&revision)
-    }
-
     /// The arguments for exactly these revisions, which ascend.
     pub(super) fn list(revisions: &[u64]) -> String {
         let runs = revisions.chunk_by(|one, next| one + 1 == *next).map(|run| match run {

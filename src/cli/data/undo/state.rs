@@ -2,7 +2,7 @@
 
 use super::packing::{Pack, pack_fields};
 use crate::cli::data::changes::malformed;
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, Bytes};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::LazyLock;
@@ -101,35 +101,29 @@ pack_fields!(State: shape version expires);
 
 impl Pack for Shape {
     fn pack(&self, out: &mut Vec<u8>) {
+        let kind_of = |name| (0..u8::MAX).find(|kind| collection_type(*kind) == name).unwrap_or(0);
         match *self {
-            Shape::String { length, digest } => {
-                Some(length).pack(out);
-                out.put_u64(digest);
-            }
-            Shape::Collection(name) => {
-                out.extend([0, (0..u8::MAX).find(|kind| collection_type(*kind) == name).unwrap_or(0)])
-            }
+            Shape::String { length, digest } => vec![length, digest].pack(out),
+            Shape::Collection(name) => vec![u64::from(kind_of(name))].pack(out),
         }
     }
 
     fn unpack(from: &mut &[u8]) -> Shape {
-        match Option::unpack(from) {
-            Some(length) => Shape::String { length, digest: from.get_u64() },
-            None => Shape::Collection(collection_type(from.get_u8())),
+        match Vec::<u64>::unpack(from)[..] {
+            [length, digest] => Shape::String { length, digest },
+            ref kind => Shape::Collection(collection_type(kind[0] as u8)),
         }
     }
 }
 
 impl Pack for Expires {
     fn pack(&self, out: &mut Vec<u8>) {
-        let (tag, field): (u8, &dyn Pack) = match self {
-            Expires::Never => return out.push(0),
-            Expires::At(unix_ms) => (1, unix_ms),
-            Expires::WithLease(id) => (2, id),
-            Expires::WithEndedLease(id) => (3, id),
-        };
-        out.push(tag);
-        field.pack(out);
+        match self {
+            Expires::Never => out.push(0),
+            Expires::At(unix_ms) => unix_ms.pack(tagged(out, 1)),
+            Expires::WithLease(id) => id.pack(tagged(out, 2)),
+            Expires::WithEndedLease(id) => id.pack(tagged(out, 3)),
+        }
     }
 
     fn unpack(from: &mut &[u8]) -> Expires {
@@ -140,4 +134,9 @@ impl Pack for Expires {
             _ => Expires::WithEndedLease(Pack::unpack(from)),
         }
     }
+}
+
+fn tagged(out: &mut Vec<u8>, tag: u8) -> &mut Vec<u8> {
+    out.push(tag);
+    out
 }

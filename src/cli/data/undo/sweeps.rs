@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 use synod_client::status::{LastFlush, StatusView};
 use synod_command::console::counted;
 use synod_command::render::quote;
+use synod_engine::kv::State;
+use synod_gateway::monitor::status::last_flushes;
 use synod_proto::kv::details::format_date;
 use synod_redis::database;
 
@@ -45,13 +47,12 @@ impl Sweeps {
             sweeps.flushes.extend(row.revisions.iter().map(|revision| ((row.db, *revision), None)));
         }
         sweeps.learn_flushes(status.flushes.clone().unwrap_or_default());
-        sweeps
-            .prefix_deletes
-            .extend(status.prefix_deletes.iter().map(|row| (row.revision, row.prefix().zip(row.keys))));
+        let prefix_deletes = status.prefix_deletes.iter().map(|row| (row.revision, row.prefix().zip(row.keys)));
+        sweeps.prefix_deletes.extend(prefix_deletes);
         sweeps
     }
 
-    pub(super) fn learn_flushes(&mut self, records: Vec<LastFlush>) {
+    fn learn_flushes(&mut self, records: Vec<LastFlush>) {
         for record in records {
             if record.previous_revision > 0 {
                 self.flushes.entry((record.db, record.previous_revision)).or_default();
@@ -60,12 +61,15 @@ impl Sweeps {
         }
     }
 
-    pub(super) fn learn_prefix_delete(&mut self, after: u64, prefix: Bytes, keys: u64) {
-        self.prefix_deletes.insert(after, Some((prefix, keys)));
-    }
-
-    pub(super) fn has_record(&self, db: u8, flush: u64) -> bool {
-        self.flushes.get(&(db, flush)).is_some_and(Option::is_some)
+    /// Takes the records of a replayed state. That is cheap if it has no new ones.
+    pub(super) fn learn(&mut self, state: &State) {
+        if state.last_flushes().any(|flush| !matches!(self.flushes.get(&(flush.db, flush.revision)), Some(Some(_)))) {
+            self.learn_flushes(last_flushes(state));
+        }
+        for delete in state.prefix_deletes() {
+            let record = self.prefix_deletes.entry(delete.revision).or_default();
+            record.get_or_insert_with(|| (delete.prefix.clone(), delete.keys));
+        }
     }
 
     /// The last flush of the database `only`, or else of any but `target`: the user may have flushed that one to make room.
@@ -125,11 +129,7 @@ impl Sweeps {
     /// Says which flush this is. `None`: none is known after this revision.
     pub(super) fn describe(&self, flush: u64) -> Option<String> {
         let databases = Vec::from_iter(self.parts(flush).map(|(db, _)| db.to_string()));
-        let noun = match databases.len() {
-            0 => return None,
-            1 => "database",
-            _ => "databases",
-        };
+        let noun = if databases.len() == 1 { "database" } else { "databases" };
         let keys = self.keys(Sweep::Flush(flush), None).map_or("the keys".into(), |keys| counted(keys, "key"));
         let mut words = format!("the flush after revision {flush} deleted {keys} of {noun} {}", databases.join(", "));
 
@@ -137,7 +137,7 @@ impl Sweeps {
             words += &format!(" at {}", format_date(record.unix_ms));
             words.extend(record.user.as_ref().map(|user| format!(", by {}", quote(user.as_bytes()))));
         }
-        Some(words)
+        (!databases.is_empty()).then_some(words)
     }
 }
 
@@ -168,7 +168,7 @@ mod tests {
     fn a_delete_belongs_to_the_first_sweep_after_its_version() {
         let mut sweeps = Sweeps::default();
         sweeps.learn_flushes(vec![record(0, 5, 20)]);
-        sweeps.learn_prefix_delete(10, "app/".into(), 2_000);
+        sweeps.prefix_deletes.insert(10, Some(("app/".into(), 2_000)));
 
         let found = [(5, 22), (6, 22), (6, 20), (21, 22)].map(|(version, at)| sweeps.between(b"k", version, at));
         assert_eq!(found, [Some(Sweep::Flush(5)), Some(Sweep::Flush(20)), None, None]);

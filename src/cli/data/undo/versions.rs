@@ -1,16 +1,15 @@
 //! Versions of collections, read into memory. An undo reads all of them before its first write, because its own writes can
 //! displace them from the nodes.
 
-use super::context::Context;
+use super::context::ask_all;
 use super::memory::Memory;
 use super::state::{State, digest, is_same_content};
 use crate::cli::collection_writes::clock::Clock;
-use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use synod_client::blocking::{Client, Error, Pipeline};
-use synod_client::probe::Survey;
+use synod_client::blocking::{Client, Error};
 use synod_client::{Cause, End};
 use synod_engine::kv::ReplacedCollection;
 use synod_proto::kv::elements::ElementPage;
@@ -25,16 +24,15 @@ use synod_redis::layout::Kind;
 pub(super) struct Versions(BTreeMap<VersionId, Box<Version>>);
 
 /// A version, and the digest of its key. The key itself would double the memory of a small collection.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct VersionId(u64, u64);
+pub(super) type VersionId = (u64, u64);
 
-struct Version {
-    /// `None`: it is a hash whose fields have all expired.
-    content: Option<Content>,
+pub(super) struct Version {
+    /// The elements, with the dates of those fields that expire. `None`: it is a hash whose fields have all expired.
+    pub(super) content: Option<Content>,
     /// The number of stored elements.
-    total: u64,
+    pub(super) total: u64,
     /// Whether an edit has ended it. Only files have such versions.
-    was_edited: bool,
+    pub(super) was_edited: bool,
 }
 
 /// A version to read.
@@ -50,108 +48,72 @@ pub(super) struct Wanted {
 
 /// A version of which further pages are needed.
 struct Reading {
+    id: VersionId,
     wanted: Wanted,
-    /// `None`: no page has arrived.
+    /// `None`: no element has arrived that is still alive.
     builder: Option<Builder>,
     rank: u64,
-    has_elements: bool,
 }
 
-impl VersionId {
-    pub(super) fn of(key: &[u8], version: u64) -> VersionId {
-        VersionId(version, digest(key))
-    }
+pub(super) fn version_id(key: &[u8], version: u64) -> VersionId {
+    (version, digest(key))
 }
 
 impl Versions {
-    /// As [`Versions::read`], but asks the other nodes for what the client's node lacks. That one may have restarted.
-    pub(super) fn read_anywhere<I: Iterator<Item = Wanted>>(
-        &mut self,
-        context: &mut Context<'_>,
-        wanted: impl Fn() -> I,
-        clock: Clock,
-    ) -> Result<(), Error> {
-        let Context { global, client, memory, .. } = context;
-        if self.read(client, wanted(), clock, memory)? {
-            return Ok(());
-        }
-
-        let nodes = global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Error::Io)?;
-        for node in nodes.iter().filter(|node| node.answer.is_ok() && node.via.is_none() && node.stray.is_none()) {
-            let mut other = global.client_of_node(&node.address).map_err(Error::Io)?;
-            match self.read(&mut other, wanted(), clock, memory) {
-                Ok(true) => break,
-                Err(error @ Error::Io(_)) => return Err(error),
-                // A node that fails has none of them.
-                Ok(false) | Err(_) => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the versions that are not known yet, several at a time. Returns whether the node had them all.
+    /// Reads the versions that are not known yet. Returns whether the node had them all.
     pub(super) fn read(
         &mut self,
         client: &mut Client,
-        mut wanted: impl Iterator<Item = Wanted>,
+        wanted: impl Iterator<Item = Wanted>,
         clock: Clock,
         memory: &Memory,
     ) -> Result<bool, Error> {
-        let mut missing = 0_u64;
-        let mut pipeline = Pipeline::new(client);
-        loop {
-            while pipeline.has_space()
-                && let Some(wanted) = wanted.find(|wanted| self.get(&wanted.key, wanted.version).is_none())
-            {
-                missing += 1;
-                let reading = Reading { wanted, builder: None, rank: 0, has_elements: false };
-                pipeline.submit(client, reading.request(), reading);
-            }
-
-            let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(missing == 0) };
+        let known = RefCell::new(&mut self.0);
+        let readings = wanted.map(Reading::new).filter(|reading| !known.borrow().contains_key(&reading.id));
+        let mut is_complete = true;
+        ask_all(client, readings.map(Reading::with_request), |mut reading, end| {
             memory.check().map_err(Error::Io)?;
-            let mut reading = ended.tag;
-            let Some(page) = page_of(ended.end)? else { continue };
-            // The first answer may be that of the probe, which has no elements.
-            let was_probe = std::mem::take(&mut reading.wanted.must_be_kept);
-            if !was_probe && reading.add(&page, clock.unix_ms()).is_none() {
-                continue;
+            let Some(total) = page_of(end)?.and_then(|page| reading.add(&page, clock.unix_ms())) else {
+                is_complete = false;
+                return Ok(None);
+            };
+            if reading.rank < total {
+                return Ok(Some(reading.with_request()));
             }
 
-            if reading.rank < page.total {
-                pipeline.submit(client, reading.request(), reading);
-            } else if let Some((id, version)) = reading.finish() {
-                self.0.insert(id, Box::new(version));
-                missing -= 1;
+            match reading.builder.map(Builder::into_content).transpose() {
+                Ok(content) => {
+                    known.borrow_mut().insert(reading.id, Box::new(Version { content, total, was_edited: false }));
+                }
+                Err(_) => is_complete = false,
             }
-        }
+            Ok(None)
+        })?;
+        Ok(is_complete)
     }
 
     /// Adds a version from files. Its fields that are due at `now_ms` are left out.
     pub(super) fn add_replayed(
         &mut self,
-        wanted: &Wanted,
-        replaced: &ReplacedCollection,
+        id: VersionId,
+        old: &ReplacedCollection,
         now_ms: u64,
         memory: &Memory,
     ) -> io::Result<()> {
-        let collection = &replaced.collection;
-        let Some(kind) = visible_kind(collection.kind()) else { return Ok(()) };
-        let stored = collection.elements();
+        let Some(kind) = visible_kind(old.collection.kind()) else { return Ok(()) };
+        let stored = old.collection.elements();
 
-        let mut builder = Builder::new(kind);
-        let mut has_elements = false;
+        let mut builder = None;
         let mut add = |element: Element<'_>| {
-            has_elements = true;
-            builder.add(&element).map_err(io::Error::other)?;
+            builder.get_or_insert_with(|| Builder::new(kind)).add(&element).map_err(io::Error::other)?;
             memory.check()
         };
 
         // Lists and streams are built again, so that they compare equal to the ones that an undo has written.
         let mut unchanged = None;
-        if let Some(ttls) = collection.field_ttls() {
+        if let Some(ttls) = old.collection.field_ttls() {
             for ((field, value), deadline) in ttls.fields_from(0) {
-                match deadline.map(|deadline| replaced.date_of(deadline)) {
+                match deadline.map(|deadline| old.date_of(deadline)) {
                     None => add(Element::Field(field, value))?,
                     Some(unix_ms) if unix_ms > now_ms => add(Element::ExpiringField(field, value, Ttl::At(unix_ms)))?,
                     Some(_) => {}
@@ -163,101 +125,63 @@ impl Versions {
             unchanged = Some(Content::Collection(kind, stored.clone()));
         }
 
-        let content = if has_elements {
-            Some(builder.into_content().map_err(io::Error::other)?)
-        } else {
-            unchanged
-        };
-        let total = collection.field_ttls().map_or(stored.len(), |ttls| ttls.field_count()) as u64;
-        let version = Version { content, total, was_edited: replaced.was_edited };
-        self.0.insert(VersionId::of(&wanted.key, wanted.version), Box::new(version));
+        let built = builder.map(Builder::into_content).transpose().map_err(io::Error::other)?;
+        let total = old.collection.field_ttls().map_or(stored.len(), |ttls| ttls.field_count()) as u64;
+        self.0.insert(id, Box::new(Version { content: built.or(unchanged), total, was_edited: old.was_edited }));
         Ok(())
     }
 
-    pub(super) fn extend(&mut self, other: Versions) {
-        self.0.extend(other.0);
+    /// `None`: no source has it, or it is a string.
+    pub(super) fn get(&self, key: &[u8], version: u64) -> Option<&Version> {
+        if self.0.is_empty() {
+            None
+        } else {
+            self.0.get(&version_id(key, version)).map(Box::as_ref)
+        }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(super) fn content(&self, key: &[u8], version: u64) -> Option<&Content> {
+        self.get(key, version)?.content.as_ref()
     }
 
     /// Whether a key holds the same in both states. `None` is an absent key. Two versions of a collection count as different
     /// unless both are known.
-    pub(super) fn is_same(&self, key: &Bytes, one: Option<&State>, other: Option<&State>) -> bool {
+    pub(super) fn is_same(&self, key: &[u8], one: Option<&State>, other: Option<&State>) -> bool {
         let Some((one, other)) = one.zip(other) else { return one.is_none() && other.is_none() };
-        let contents = || self.content(key, one.version).zip(self.content(key, other.version));
-        one.resembles(other)
-            && (!one.is_collection() || contents().is_some_and(|(one, other)| is_same_content(one, other)))
-    }
-
-    fn get(&self, key: &Bytes, version: u64) -> Option<&Version> {
-        if self.is_empty() {
-            return None;
-        }
-        self.0.get(&VersionId::of(key, version)).map(Box::as_ref)
-    }
-
-    /// The elements of a version, with the dates of those fields that expire.
-    pub(super) fn content(&self, key: &Bytes, version: u64) -> Option<&Content> {
-        self.get(key, version)?.content.as_ref()
-    }
-
-    /// The number of stored elements. `None`: no source has the version.
-    pub(super) fn total(&self, key: &Bytes, version: u64) -> Option<u64> {
-        Some(self.get(key, version)?.total)
-    }
-
-    /// Whether the version is a hash whose fields have all expired.
-    pub(super) fn has_expired(&self, key: &Bytes, version: u64) -> bool {
-        self.get(key, version).is_some_and(|version| version.content.is_none())
-    }
-
-    pub(super) fn was_edited(&self, key: &Bytes, version: u64) -> bool {
-        self.get(key, version).is_some_and(|version| version.was_edited)
-    }
-
-    /// The elements of the only version that was asked for.
-    pub(super) fn only_content(&self) -> Option<&Content> {
-        self.0.values().next()?.content.as_ref()
+        let contents = self.content(key, one.version).zip(self.content(key, other.version));
+        one.resembles(other) && contents.map_or(!one.is_collection(), |(one, other)| is_same_content(one, other))
     }
 }
 
 impl Reading {
-    fn request(&self) -> RequestOp {
-        let rank = if self.wanted.must_be_kept { COUNT_MAX } else { self.rank };
-        RequestOp::Elements { key: self.wanted.key.clone(), version: self.wanted.version, rank }
+    fn new(wanted: Wanted) -> Reading {
+        Reading { id: version_id(&wanted.key, wanted.version), wanted, builder: None, rank: 0 }
     }
 
-    /// Adds the next page, whose remaining TTLs count from `now_ms`. `None`: the version must be left out.
-    fn add(&mut self, page: &ElementPage, now_ms: u64) -> Option<()> {
+    fn with_request(self) -> (RequestOp, Reading) {
+        let rank = if self.wanted.must_be_kept { COUNT_MAX } else { self.rank };
+        (RequestOp::Elements { key: self.wanted.key.clone(), version: self.wanted.version, rank }, self)
+    }
+
+    /// Adds the next page, whose remaining TTLs count from `now_ms`, and returns the number of all stored elements.
+    /// `None`: the version must be left out.
+    fn add(&mut self, page: &ElementPage, now_ms: u64) -> Option<u64> {
+        // The first answer may be that of the probe, which has no elements.
+        let was_probe = std::mem::take(&mut self.wanted.must_be_kept);
         let kind = visible_kind(page.kind)?;
-        if page.elements.is_empty() || page.total > self.wanted.total_max {
+        if (page.elements.is_empty() && !was_probe) || page.total > self.wanted.total_max {
             return None;
         }
-        self.wanted.version = page.version;
 
-        let builder = self.builder.get_or_insert_with(|| Builder::new(kind));
-        for (subkey, value) in &page.elements {
-            let element = match Element::of_page(page.kind, subkey, value) {
-                Some(Element::ExpiringField(field, value, Ttl::After(left_ms))) => {
-                    Element::ExpiringField(field, value, Ttl::At(now_ms.saturating_add(left_ms)))
-                }
-                Some(element) => element,
-                None => continue,
-            };
-            builder.add(&element).ok()?;
-            self.has_elements = true;
+        for mut element in page.elements.iter().filter_map(|(key, value)| Element::of_page(page.kind, key, value)) {
+            if let Element::ExpiringField(field, value, Ttl::After(left_ms)) = element {
+                element = Element::ExpiringField(field, value, Ttl::At(now_ms.saturating_add(left_ms)));
+            }
+            self.builder.get_or_insert_with(|| Builder::new(kind)).add(&element).ok()?;
         }
+        self.wanted.version = page.version;
         self.rank += page.elements.len() as u64;
-        Some(())
-    }
-
-    fn finish(self) -> Option<(VersionId, Version)> {
-        let builder = self.builder?;
-        let content = if self.has_elements { Some(builder.into_content().ok()?) } else { None };
-        let version = Version { content, total: self.rank, was_edited: false };
-        Some((VersionId::of(&self.wanted.key, self.wanted.version), version))
+        Some(page.total)
     }
 }
 

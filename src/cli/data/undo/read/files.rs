@@ -3,10 +3,10 @@
 //! Only chosen entries of the cluster's own history are used. The replay goes on to the end of the files, because the tracker
 //! must know the later changes of its keys. Its store is freed at the end, and only the old values remain.
 
-use super::{Context, Shortfall, Tracker, UndoError, VersionId};
+use super::{Context, Shortfall, Source, Tracker, UndoError, VersionId, version_id};
 use crate::cli::archive::Catalog;
 use crate::cli::data::changes::{Change, Outline};
-use crate::cli::{CliError, restore, salvage};
+use crate::cli::{CliError, CliResult, restore, salvage};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -21,8 +21,7 @@ use synod_engine::salvage::{Replay, RestorePoint, Target};
 use synod_engine::storage::OpenError;
 use synod_engine::storage::running::RunningDirectory;
 use synod_engine::storage::segment::segment_of;
-use synod_engine::storage::snapshot::Loading;
-use synod_gateway::monitor::status::last_flushes;
+use synod_engine::storage::snapshot::{Header, Loading};
 use synod_paxos::Slot;
 
 /// A directory is opened again at most this often, if its node keeps adding or freeing segments.
@@ -44,17 +43,16 @@ pub(super) struct Replayed {
     pub(super) end: u64,
     /// Whether a flush or prefix delete was still removing keys there.
     pub(super) ends_within_sweep: bool,
-    /// Why the files cannot be read further, if they do not simply end.
-    pub(super) damage: Option<String>,
+    pub(super) damage: Damage,
     /// The last change of a selected key, which the cluster must know too.
     pub(super) witness: Option<(Bytes, RestorePoint)>,
     pub(super) collections: Collections,
-    /// The revision before the newest prefix delete that the tracker has been told.
-    last_prefix_delete: Option<u64>,
 }
 
-/// The state at which a replay has ended, and the damage that has ended it.
-type Ended = Result<(Replay, Option<String>), UndoError>;
+/// Why the files cannot be read further, if they do not simply end.
+type Damage = Option<String>;
+type Snapshot = Result<Loading<File>, OpenError>;
+type Ended = Result<(Replay, Damage), UndoError>;
 
 /// Sees the state after each entry.
 type Visitor<'a> = &'a mut dyn FnMut(&State) -> io::Result<()>;
@@ -79,9 +77,9 @@ impl<'a> Playback<'a> {
         let (replay, _) = self.play(date, Some(date), &mut |_| Ok(()))?;
         let revision = replay.state.revision();
         match replay.later_ms {
-            Some(unix_ms) if is_misdated(unix_ms, now_ms) => Err(Shortfall::Misdated { revision, unix_ms }.into()),
+            Some(unix_ms) if is_misdated(unix_ms, now_ms) => Err(Source(Shortfall::Misdated { revision, unix_ms })),
             Some(_) => Ok(revision),
-            None => Err(Shortfall::FilesEndBeforeDate(RestorePoint::of(&replay.state)).into()),
+            None => Err(Source(Shortfall::EndBeforeDate(RestorePoint::of(&replay.state)))),
         }
     }
 
@@ -102,13 +100,12 @@ impl<'a> Playback<'a> {
         let directory = RunningDirectory::open(path).map_err(unreadable)?;
         let found = directory.cluster_id().map_err(unreadable)?.and_then(ClusterId::new);
         if self.context.client.cluster_id().is_some_and(|cluster| found != Some(cluster)) {
-            return Err(Shortfall::OtherCluster.into());
+            return Err(Source(Shortfall::OtherCluster));
         }
 
-        let points =
-            directory.snapshots().iter().map(|(name, header)| (name, RestorePoint::of_snapshot(&header.summary)));
-        let earlier = points.clone().filter(|(_, point)| !from.precedes(*point)).map(|(name, _)| directory.load(name));
-        let (state, mut damage) = self.load_first(earlier)?;
+        let point_of = |(_, header): &(String, Header)| RestorePoint::of_snapshot(&header.summary);
+        let earlier = directory.snapshots().iter().filter(|snapshot| !from.precedes(point_of(snapshot)));
+        let (state, mut damage) = self.load_first(earlier.map(|(name, _)| directory.load(name)))?;
 
         // Without an earlier snapshot, the log may still begin with the first slot.
         let mut replay = begin(state.unwrap_or_default(), stop);
@@ -124,31 +121,23 @@ impl<'a> Playback<'a> {
             damage = self.play_log(&RunningDirectory::open(path).map_err(unreadable)?, &mut replay, visit)?;
         }
 
-        match points.clone().rfind(|(_, point)| from.precedes(*point)) {
-            Some((_, first)) if replay.state.applied() == Slot::ZERO => {
-                Err(Shortfall::FilesBeginLate { from, first, damage }.into())
-            }
+        let has_not_begun = replay.state.applied() == Slot::ZERO;
+        match directory.snapshots().iter().map(point_of).rfind(|point| from.precedes(*point)) {
+            Some(first) if has_not_begun => Err(Source(Shortfall::BeginsLate { from, first, damage })),
             _ => Ok((replay, damage)),
         }
     }
 
     /// Applies the chosen entries that follow the replay. Returns the damage that has ended them early.
-    fn play_log(
-        &mut self,
-        directory: &RunningDirectory,
-        replay: &mut Replay,
-        visit: Visitor<'_>,
-    ) -> Result<Option<String>, UndoError> {
-        let mut entries = match directory.entries_after(replay.state.applied()) {
+    fn play_log(&mut self, log: &RunningDirectory, replay: &mut Replay, visit: Visitor<'_>) -> CliResult<Damage> {
+        let mut entries = match log.entries_after(replay.state.applied()) {
             Ok(entries) => entries,
             Err(error) => return Ok(Some(error.finding().to_string())),
         };
-
         while !replay.is_done() {
             match entries.next_entry() {
-                Ok(Some((slot, entry))) => replay.apply(slot, &entry).map_err(CliError::from)?,
-                Ok(None) => break,
-                Err(error) => return Ok(Some(error.finding().to_string())),
+                Ok(Some((slot, entry))) => replay.apply(slot, &entry)?,
+                ended => return Ok(ended.err().map(|error| error.finding().to_string())),
             }
             self.progress.show(|| format!("replaying: {}", RestorePoint::of(&replay.state)));
             self.context.memory.check()?;
@@ -162,7 +151,7 @@ impl<'a> Playback<'a> {
         let history = catalog.living_history(self.context.client.cluster_id(), from)?;
         let (state, damage) = self.load_first(history.load_backups_before(from))?;
         let Some(state) = state else {
-            return Err(Shortfall::FilesBeginLate { from, first: history.beginning(), damage }.into());
+            return Err(Source(Shortfall::BeginLate { from, first: history.beginning(), damage }));
         };
 
         let mut replay = begin(state, stop);
@@ -180,33 +169,22 @@ impl<'a> Playback<'a> {
     }
 
     /// Loads the first of these snapshots that is intact. Also returns the damage of the last one that was not.
-    fn load_first(
-        &mut self,
-        snapshots: impl Iterator<Item = Result<Loading<File>, OpenError>>,
-    ) -> io::Result<(Option<State>, Option<String>)> {
+    fn load_first(&mut self, snapshots: impl Iterator<Item = Snapshot>) -> io::Result<(Option<State>, Damage)> {
         let mut damage = None;
-        for begun in snapshots {
-            let loaded = match begun {
-                Ok(loading) => self.load(loading)?,
-                Err(error) => Err(error),
-            };
-            match loaded {
-                Ok(state) => return Ok((Some(state), None)),
-                Err(error) => damage = Some(error.finding().to_string()),
+        for mut snapshot in snapshots {
+            while let Ok(loading) = &mut snapshot {
+                let reader = loading.reader();
+                self.progress.show(|| format!("loading a snapshot: {}%", 100 * reader.at() / reader.length()));
+                self.context.memory.check()?;
+                match loading.step() {
+                    Ok(Some(state)) => return Ok((Some(state), None)),
+                    Ok(None) => {}
+                    Err(error) => snapshot = Err(error),
+                }
             }
+            damage = snapshot.err().map(|error| error.finding().to_string());
         }
         Ok((None, damage))
-    }
-
-    fn load(&mut self, mut loading: Loading<File>) -> io::Result<Result<State, OpenError>> {
-        loop {
-            if let Some(ended) = loading.step().transpose() {
-                return Ok(ended);
-            }
-            let reader = loading.reader();
-            self.progress.show(|| format!("loading a snapshot: {}%", 100 * reader.at() / reader.length()));
-            self.context.memory.check()?;
-        }
     }
 }
 
@@ -234,28 +212,17 @@ fn outline(change: ReplayedChange<'_>) -> Outline<'_> {
 impl Replayed {
     /// Adds the changes of the entry that `state` has applied last.
     fn add_entry(&mut self, state: &State, tracker: &mut Tracker) -> io::Result<()> {
-        let sweeps = &mut tracker.changes.sweeps;
-        if state.last_flushes().any(|flush| !sweeps.has_record(flush.db, flush.revision)) {
-            sweeps.learn_flushes(last_flushes(state));
-        }
-        let known = self.last_prefix_delete;
-        for delete in state.prefix_deletes().rev().take_while(|delete| Some(delete.revision) > known) {
-            sweeps.learn_prefix_delete(delete.revision, delete.prefix.clone(), delete.keys);
-            self.last_prefix_delete = self.last_prefix_delete.max(Some(delete.revision));
-        }
+        tracker.changes.sweeps.learn(state);
 
         // No write goes on in the next entry.
         tracker.split_writes.clear();
-        let mut last = None;
         for change in state.replayed_changes() {
             tracker.note(outline(change));
-            if tracker.changes.selection.covers(change.position().1) {
-                last = Some(change.position());
-            }
         }
-        if let Some((revision, key)) = last {
-            let point = RestorePoint { revision, ..RestorePoint::of(state) };
-            self.witness = Some((Bytes::copy_from_slice(key), point));
+
+        let selected = state.replayed_changes().map(ReplayedChange::position);
+        if let Some((revision, key)) = selected.filter(|(_, key)| tracker.changes.selection.covers(key)).last() {
+            self.witness = Some((Bytes::copy_from_slice(key), RestorePoint { revision, ..RestorePoint::of(state) }));
         }
 
         for change in state.replayed_changes() {
@@ -277,7 +244,7 @@ impl Replayed {
             && let Some(track) = tracker.changes.tracks.get(key)
             && track.old.iter().chain(&track.left).chain(&track.refills).any(|state| state.version == version)
         {
-            self.collections.insert(VersionId::of(key, version), Box::new(collection));
+            self.collections.insert(version_id(key, version), Box::new(collection));
         }
         Ok(())
     }

@@ -8,29 +8,30 @@ mod history;
 mod tracker;
 
 use super::changes::{Changes, REFILLS_MAX, Track, Tracks};
-use super::context::{Context, rehearse};
-use super::error::{Shortfall, UndoError, is_forbidden};
+use super::context::UndoError::{self, Source};
+use super::context::{Context, Shortfall, each_present, is_forbidden, rehearse};
 use super::revisions::Revisions;
 use super::selection::{Mistake, Selection};
 use super::state::State;
 use super::sweeps::{Sweep, Sweeps};
-use super::versions::{VersionId, Versions, Wanted};
+use super::versions::{VersionId, Versions, Wanted, version_id};
 use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::changed_keys::Span;
 use crate::cli::data::history::{self as past, each_change, is_compacted, last_revision, next_start};
+use crate::cli::diagnosis::STATUS_TIMEOUT;
 use crate::cli::salvage;
 use bytes::Bytes;
 use files::{Collections, Playback, Replayed};
+use history::{add_history, add_present};
 use std::collections::BTreeMap;
 use synod_client::blocking::{Client, Error};
+use synod_client::probe::Survey;
 use synod_engine::salvage::{RestorePoint, Target};
 use synod_proto::kv::{Action, Details, Expires, Point, Range};
 use tracker::Tracker;
 
-struct Reader<'a, 'c> {
-    context: &'a mut Context<'c>,
-    may_read_all_keys: bool,
-}
+/// The changes without their `versions`, and the collections that the files had.
+type Read = Result<(Changes, Collections), UndoError>;
 
 /// The revision that `--to` stands for.
 pub(super) fn revision_of(context: &mut Context<'_>, point: Point) -> Result<u64, UndoError> {
@@ -43,114 +44,104 @@ pub(super) fn revision_of(context: &mut Context<'_>, point: Point) -> Result<u64
     }
 }
 
-pub(super) fn changes(
-    context: &mut Context<'_>,
-    selection: Selection,
-    sweeps: Sweeps,
-    may_read_all_keys: bool,
-) -> Result<Changes, UndoError> {
-    let mut reader = Reader { context, may_read_all_keys };
-    let (changes, replayed) = reader.read_tracks(&selection, &sweeps)?;
-    let partly_named = reader.find_partly_named(&changes)?;
-
-    let clock = Clock::read(&mut context.client)?;
-    let versions = read_versions(context, &changes, replayed, clock)?;
-    Ok(Changes { partly_named, versions, now_ms: clock.unix_ms(), ..changes })
+pub(super) fn changes(context: &mut Context<'_>, selection: &Selection, sweeps: &Sweeps) -> Result<Changes, UndoError> {
+    let (changes, replayed) = read_tracks(context, selection, sweeps)?;
+    let partly_named = find_partly_named(context, &changes)?;
+    let versions = read_versions(context, &changes, replayed)?;
+    let now_ms = Clock::read(&mut context.client)?.unix_ms();
+    Ok(Changes { partly_named, versions, now_ms, ..changes })
 }
 
-impl Reader<'_, '_> {
-    /// Also returns the collections that the files had.
-    fn read_tracks(&mut self, selection: &Selection, sweeps: &Sweeps) -> Result<(Changes, Collections), UndoError> {
-        let mistake = &selection.mistake;
-        let end = last_revision(&mut self.context.client, &selection.range)?;
-        let revision = mistake.last().unwrap_or(mistake.after());
-        if revision > end {
-            return Err(Shortfall::Future { revision, end }.into());
-        }
+fn read_tracks(context: &mut Context<'_>, selection: &Selection, sweeps: &Sweeps) -> Read {
+    let mistake = &selection.mistake;
+    let end = last_revision(&mut context.client, &selection.range)?;
+    let revision = mistake.last().unwrap_or(mistake.after());
+    if revision > end {
+        return Err(Source(Shortfall::Future { revision, end }));
+    }
 
-        let new_tracker = || {
-            let changes = Changes { selection: selection.clone(), sweeps: sweeps.clone(), end, ..Changes::default() };
-            Tracker { changes, ..Tracker::default() }
+    let new_tracker = || {
+        let changes = Changes { selection: selection.clone(), sweeps: sweeps.clone(), end, ..Changes::default() };
+        Tracker { changes, ..Tracker::default() }
+    };
+    if context.args.has_files() {
+        return read_files(context, new_tracker());
+    }
+
+    // If the oldest of the named revisions are lost, the others are read. `--to` would then mean another point.
+    let mut lost_up_to = None;
+    let mut attempt = 0;
+    loop {
+        let mut tracker = new_tracker();
+        let after = lost_up_to.unwrap_or(mistake.after());
+        let error = match add_history(context, &mut tracker, Span { after, end }) {
+            Ok(()) => return Ok((Changes { lost_up_to, ..tracker.changes }, Collections::new())),
+            Err(error) => error,
         };
-        if self.context.args.has_files() {
-            return self.read_files(new_tracker());
+        if is_compacted(&error) && mistake.flush().is_some() {
+            return Err(Source(Shortfall::FlushLeftMemory));
         }
+        let start = mistake.last().and_then(|last| next_start(&error, attempt, last).filter(|start| *start < last));
+        lost_up_to = Some(start.ok_or(error)?);
+        attempt += 1;
+    }
+}
 
-        // If the oldest of the named revisions are lost, the others are read. `--to` would then mean another point.
-        let mut lost_up_to = None;
-        let mut attempt = 0;
-        loop {
-            let mut tracker = new_tracker();
-            let error = match self.add_history(&mut tracker, Span { after: lost_up_to.unwrap_or(mistake.after()), end })
-            {
-                Ok(()) => return Ok((Changes { lost_up_to, ..tracker.changes }, Collections::new())),
-                Err(error) if is_compacted(&error) && mistake.flush().is_some() => {
-                    return Err(Shortfall::FlushLeftMemory.into());
-                }
-                Err(error) => error,
-            };
-            let start = mistake.last().and_then(|last| next_start(&error, attempt, last).filter(|start| *start < last));
-            lost_up_to = Some(start.ok_or(error)?);
-            attempt += 1;
-        }
+fn read_files(context: &mut Context<'_>, mut tracker: Tracker) -> Read {
+    // A node notes what is chosen only together with its next vote. The second entry gives a follower time for that.
+    let range = tracker.changes.selection.range.clone();
+    let key = if range.start.is_empty() { "undo".into() } else { range.start.clone() };
+    for _ in 0..2 {
+        let _ = rehearse(&mut context.client, vec![Action::del(key.clone())]);
     }
 
-    fn read_files(&mut self, mut tracker: Tracker) -> Result<(Changes, Collections), UndoError> {
-        // A node notes what is chosen only together with its next vote. The second entry gives a follower time for that.
-        let range = tracker.changes.selection.range.clone();
-        let key = if range.start.is_empty() { "undo".into() } else { range.start.clone() };
-        for _ in 0..2 {
-            let _ = rehearse(&mut self.context.client, vec![Action::del(key.clone())]);
-        }
-
-        let replayed = Playback::new(self.context).feed(&mut tracker)?;
-        let end = last_revision(&mut self.context.client, &range)?;
-        if replayed.end > end || !is_known_to_cluster(self.context, replayed.witness.as_ref())? {
-            return Err(Shortfall::LostWrites.into());
-        }
-
-        let after = replayed.end.max(tracker.changes.selection.mistake.after());
-        match self.add_history(&mut tracker, Span { after, end }) {
-            Err(error) if is_compacted(&error) && has_whole_mistake(&replayed, &tracker.changes) => {
-                tracker.changes.has_gap = true;
-                history::add_present(self.context, &mut tracker.changes.tracks)?;
-            }
-            Err(error) if is_compacted(&error) => {
-                return Err(Shortfall::FilesEndEarly { end: replayed.end, damage: replayed.damage }.into());
-            }
-            added => added?,
-        }
-
-        note_ended_leases(&mut self.context.client, &mut tracker.changes.tracks)?;
-        Ok((Changes { end, ..tracker.changes }, replayed.collections))
+    let replayed = Playback::new(context).feed(&mut tracker)?;
+    let end = last_revision(&mut context.client, &range)?;
+    if replayed.end > end || !is_known_to_cluster(context, replayed.witness.as_ref())? {
+        return Err(Source(Shortfall::LostWrites));
     }
 
-    /// See [`Changes::partly_named`].
-    fn find_partly_named(&mut self, changes: &Changes) -> Result<Option<Sweep>, UndoError> {
-        let Changes { selection, sweeps, swept, .. } = changes;
-        if selection.mistake.last().is_none() || selection.range.is_one_key() || self.context.args.partial {
-            return Ok(None);
+    let after = replayed.end.max(tracker.changes.selection.mistake.after());
+    match add_history(context, &mut tracker, Span { after, end }) {
+        Err(error) if is_compacted(&error) && has_whole_mistake(&replayed, &tracker.changes) => {
+            tracker.changes.has_gap = true;
+            add_present(context, &mut tracker.changes.tracks)?;
         }
-
-        for (&sweep, &named) in swept {
-            if sweeps.keys(sweep, selection.db) == Some(named) || changes.named_prefix_deletes().any(|it| it == sweep) {
-                continue;
-            }
-
-            // Only reading the sweep shows how many of its keys the selection has.
-            let mistake = match sweep {
-                Sweep::Flush(flush) => Mistake::Flush(flush),
-                Sweep::PrefixDelete(after) => Mistake::Revisions(vec![Revisions { first: after + 1, last: after + 1 }]),
-            };
-            match self.read_tracks(&Selection { mistake, user: None, target: None, ..selection.clone() }, sweeps) {
-                Ok((whole, _)) if whole.swept.get(&sweep) == Some(&named) => {}
-                Err(UndoError::Cluster(error)) if !is_compacted(&error) => return Err(error.into()),
-                Err(UndoError::Local(error)) => return Err(error.into()),
-                _ => return Ok(Some(sweep)),
-            }
+        Err(error) if is_compacted(&error) => {
+            return Err(Source(Shortfall::EndEarly { end: replayed.end, damage: replayed.damage }));
         }
-        Ok(None)
+        added => added?,
     }
+
+    note_ended_leases(&mut context.client, &mut tracker.changes.tracks)?;
+    Ok((Changes { end, ..tracker.changes }, replayed.collections))
+}
+
+/// See [`Changes::partly_named`].
+fn find_partly_named(context: &mut Context<'_>, changes: &Changes) -> Result<Option<Sweep>, UndoError> {
+    let Changes { selection, sweeps, swept, .. } = changes;
+    if selection.mistake.last().is_none() || selection.range.is_one_key() || context.args.partial {
+        return Ok(None);
+    }
+
+    for (&sweep, &named) in swept {
+        if sweeps.keys(sweep, selection.db) == Some(named) || changes.named_prefix_deletes().any(|it| it == sweep) {
+            continue;
+        }
+
+        // Only reading the sweep shows how many of its keys the selection has.
+        let mistake = match sweep {
+            Sweep::Flush(flush) => Mistake::Flush(flush),
+            Sweep::PrefixDelete(after) => Mistake::Revisions(vec![Revisions { first: after + 1, last: after + 1 }]),
+        };
+        match read_tracks(context, &Selection { mistake, user: None, target: None, ..selection.clone() }, sweeps) {
+            Ok((whole, _)) if whole.swept.get(&sweep) == Some(&named) => {}
+            Err(UndoError::Cluster(error)) if !is_compacted(&error) => return Err(error.into()),
+            Err(UndoError::Local(error)) => return Err(error.into()),
+            _ => return Ok(Some(sweep)),
+        }
+    }
+    Ok(None)
 }
 
 /// Whether the cluster has made this change, as far as it can tell. Nodes that restart from old copies of their
@@ -189,56 +180,57 @@ fn has_whole_mistake(replayed: &Replayed, changes: &Changes) -> bool {
 
 /// Finds the leases of old values that have ended after the end of the files.
 fn note_ended_leases(client: &mut Client, tracks: &mut Tracks) -> Result<(), Error> {
+    let leased = Vec::from_iter(tracks.iter().filter_map(|(key, track)| Some((track.old?.lease()?.clone(), key))));
     let mut has_ended = BTreeMap::new();
-    for rank in 0..tracks.len() {
-        let (key, mut track) = tracks.at(rank);
-        let Some(old) = &mut track.old else { continue };
-        let Some(id) = old.lease().cloned() else { continue };
+    for (id, key) in leased {
+        // A lease that the user may not read counts as alive, so that the write reports the missing right.
         if !has_ended.contains_key(&id) {
-            // A lease that the user may not read counts as alive, so that the write reports the missing right.
-            let found = client.lease(id.clone()).map(|lease| lease.is_none());
-            has_ended
-                .insert(id.clone(), found.or_else(|error| if is_forbidden(&error) { Ok(false) } else { Err(error) })?);
+            match client.lease(id.clone()) {
+                Err(error) if !is_forbidden(&error) => return Err(error),
+                lease => has_ended.insert(id.clone(), matches!(lease, Ok(None))),
+            };
         }
-        if has_ended[&id] {
-            old.expires = Expires::WithEndedLease(id);
-            tracks.insert(&key, &track);
+        if let (true, Some(track)) = (has_ended[&id], tracks.get(&key)) {
+            let old = track.old.map(|old| State { expires: Expires::WithEndedLease(id), ..old });
+            tracks.insert(&key, Track { old, ..track });
         }
     }
     Ok(())
 }
 
 /// The elements of the collections that may be restored, and of those that must be compared with them.
-fn read_versions(
-    context: &mut Context<'_>,
-    changes: &Changes,
-    mut replayed: Collections,
-    clock: Clock,
-) -> Result<Versions, UndoError> {
+fn read_versions(context: &mut Context<'_>, changes: &Changes, mut replayed: Collections) -> Result<Versions, Error> {
+    let Context { global, client, memory, .. } = context;
+    let clock = Clock::read(client)?;
     let is_in_place = changes.selection.target.is_none();
     let past = || changes.tracks.iter().flat_map(move |(key, track)| past_versions(&key, &track, is_in_place));
 
     let mut versions = Versions::default();
-    for wanted in past() {
-        if let Some(collection) = replayed.remove(&VersionId::of(&wanted.key, wanted.version)) {
-            versions.add_replayed(&wanted, &collection, clock.unix_ms(), &context.memory)?;
+    for id in past().map(|wanted| version_id(&wanted.key, wanted.version)) {
+        if let Some(collection) = replayed.remove(&id) {
+            versions.add_replayed(id, &collection, clock.unix_ms(), memory).map_err(Error::Io)?;
         }
     }
-    drop(replayed);
-    versions.read_anywhere(context, past, clock)?;
+
+    // The client's node may have restarted, so the others are asked for what it lacks. One that fails has nothing.
+    if !versions.read(client, past(), clock, memory)? {
+        let nodes = global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Error::Io)?;
+        for node in nodes.iter().filter(|node| node.answer.is_ok() && node.via.is_none() && node.stray.is_none()) {
+            let mut other = global.client_of_node(&node.address).map_err(Error::Io)?;
+            if let Err(error @ Error::Io(_)) = versions.read(&mut other, past(), clock, memory) {
+                return Err(error);
+            }
+        }
+    }
 
     // A collection that exists now is read only to compare it with an old one, and only if it is no longer.
-    let mut present = Versions::default();
-    if is_in_place && !versions.is_empty() {
-        let wanted = changes.tracks.iter().filter_map(|(key, track)| {
-            let version = track.current.as_ref().filter(|current| current.is_collection())?.version;
-            let totals = track.old.iter().chain(&track.left).filter_map(|state| versions.total(&key, state.version));
-            let total_max = totals.max()?;
-            Some(Wanted { key, version, total_max, must_be_kept: false })
-        });
-        present.read(&mut context.client, wanted, clock, &context.memory)?;
-    }
-    versions.extend(present);
+    let present = changes.tracks.iter().filter_map(|(key, track)| {
+        let version = track.current.filter(|current| current.is_collection() && is_in_place)?.version;
+        let earlier = track.old.iter().chain(&track.left).filter_map(|state| versions.get(&key, state.version));
+        Some(Wanted { total_max: earlier.map(|it| it.total).max()?, key, version, must_be_kept: false })
+    });
+    let present = Vec::from_iter(present);
+    versions.read(client, present.into_iter(), clock, memory)?;
     Ok(versions)
 }
 

@@ -70,9 +70,8 @@ impl Tracker {
         let is_by_user = change.is_by(self.changes.selection.user.as_deref());
         let Change { change, details, before, write } = change;
         let previous = before.and_then(|before| before.previous);
-        let sweep = previous
-            .as_ref()
-            .and_then(|(_, entry)| self.changes.sweeps.between(&change.key, entry.value.version, change.revision));
+        let replaced = previous.as_ref().map(|(_, entry)| entry.value.version);
+        let sweep = replaced.and_then(|version| self.changes.sweeps.between(&change.key, version, change.revision));
 
         let is_undone = is_by_user && self.is_undone(write, sweep);
         if is_undone && let Some(sweep) = sweep {
@@ -85,22 +84,16 @@ impl Tracker {
         }
         let current = change.typed_value().map(|value| State::new(&value, change.revision, &details)).transpose()?;
         let mut track = match self.changes.tracks.get(&change.key) {
-            Some(mut track) => {
-                track.is_changed_once &= !is_undone;
-                track
-            }
+            Some(track) => Track { is_changed_once: track.is_changed_once && !is_undone, ..track },
             None if is_undone => begin(previous.as_ref(), current.as_ref())?,
             None => return Ok(()),
         };
 
         let is_write = details.provenance.as_ref().is_none_or(|it| it.cause == ChangeCause::Write);
-        let later = is_write.then(|| describe_write(change.revision, &details));
-        if !is_undone {
-            on_later(&mut track, current, later);
-        } else if self.changes.selection.mistake.flush().is_some() {
-            // If the flush's own transaction has written the key again, that is a later write like any other.
-            track.was_edited_or_replaced = false;
-            on_later(&mut track, current, later);
+        let is_flush = self.changes.selection.mistake.flush().is_some();
+        // If the transaction of a flush has written the key again, that is a later write like any other.
+        if !is_undone || (is_flush && current.is_some()) {
+            on_later(&mut track, current, is_write.then(|| describe_write(change.revision, &details)));
         } else {
             let is_plain_delete_of_sweep = sweep.is_some() && current.is_none();
             if is_write && !is_plain_delete_of_sweep && !write.is_divisible {
@@ -109,7 +102,7 @@ impl Tracker {
             }
             on_undone(&mut track, current);
         }
-        self.changes.tracks.insert(&change.key, &track);
+        self.changes.tracks.insert(&change.key, track);
         Ok(())
     }
 }
@@ -161,11 +154,7 @@ pub(super) fn on_later(track: &mut Track, current: Option<State>, write: Option<
 
 fn note_refill(track: &mut Track, current: Option<&State>) {
     let Some((old, current)) = track.old.as_ref().zip(current) else { return };
-    let may_be_old = if old.is_collection() {
-        current.is_collection()
-    } else {
-        old.resembles(current)
-    };
+    let may_be_old = (old.is_collection() && current.is_collection()) || old.resembles(current);
     if may_be_old && track.refills.len() <= REFILLS_MAX {
         track.refills.push(current.clone());
     }

@@ -114,9 +114,13 @@ impl Journal {
         self.file.as_ref().map(|(_, path)| path.as_path())
     }
 
-    /// The number of writes with one of these marks.
-    pub(super) fn count(&self, wanted: &[WriteState]) -> u64 {
-        self.marks.iter().filter(|mark| wanted.iter().any(|wanted| *wanted as u8 == **mark)).count() as u64
+    /// The number of writes with this mark.
+    pub(super) fn count(&self, mark: WriteState) -> u64 {
+        self.marks.iter().filter(|other| **other == mark as u8).count() as u64
+    }
+
+    pub(super) fn closed(&self) -> u64 {
+        self.count(WriteState::Done) + self.count(WriteState::Skipped)
     }
 
     pub(super) fn next_open(&mut self) -> io::Result<Option<Open>> {

@@ -96,36 +96,27 @@ impl Writer<'_, '_> {
         let mut present = Versions::default();
         let wanted = Wanted { key: entry.key.clone(), version: 0, total_max: u64::MAX, must_be_kept: false };
         present.read(&mut self.context.client, [wanted].into_iter(), self.run.clock, &self.context.memory)?;
-        Ok(present.only_content().is_some_and(|content| is_same_content(content, &entry.content)))
+        Ok(present.content(&entry.key, 0).is_some_and(|content| is_same_content(content, &entry.content)))
     }
 
     fn on_outcome(&mut self, open: &Open, outcome: Outcome) -> Result<(), Stop> {
         let one = slice::from_ref(open);
-        let failure = match outcome {
+        let why = match outcome {
             Outcome::Moved(revision) => {
                 self.tally.written += 1;
                 self.tally.revisions.push(revision);
                 return Ok(self.mark(one, WriteState::Done)?);
             }
             Outcome::Written => return Ok(self.leave(open, "its TTL has ended meanwhile")?),
-            Outcome::Exists | Outcome::Interrupted => None,
-            Outcome::Failed { end: End::NotDone(failure), .. } => Some(failure),
+            Outcome::Exists | Outcome::Interrupted => Ok(CHANGED.into()),
+            Outcome::Failed { end: End::NotDone(failure), .. } => match failure.cause {
+                Cause::Code(Code::Forbidden | Code::Refused | Code::NotSupported) => Ok(failure.detail),
+                _ => Err(Error::NotDone(failure)),
+            },
             Outcome::Failed { end: End::Unknown(failure), .. } => return Err(Error::Unknown(failure).into()),
-            Outcome::Failed { end: End::Done(_), .. } => {
-                return Err(Error::Io(io::Error::other("unexpected reply to a load")).into());
-            }
+            Outcome::Failed { .. } => return Err(Error::Io(io::Error::other("unexpected reply to a load")).into()),
         };
-
         self.unmark(one)?;
-        match failure {
-            None => self.conflict(open, CHANGED)?,
-            Some(failure)
-                if matches!(failure.cause, Cause::Code(Code::Forbidden | Code::Refused | Code::NotSupported)) =>
-            {
-                self.conflict(open, &failure.detail)?;
-            }
-            Some(failure) => return Err(Error::NotDone(failure).into()),
-        }
-        Ok(())
+        Ok(self.conflict(open, &why?)?)
     }
 }

@@ -8,12 +8,10 @@ mod records;
 mod transactions;
 mod writer;
 
-use super::context::Context;
-use super::error::UndoError;
+use super::context::{Context, UndoError};
 use super::plan::Plan;
 use super::refusals;
 use super::report::Summary;
-use super::selection::Selection;
 use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::changed_keys::{Span, each_outline};
 use crate::cli::data::history::is_compacted;
@@ -48,12 +46,12 @@ struct Run {
 
 /// Makes the writes of a plan. `summary` has what the plan has found.
 pub(super) fn begin(context: &mut Context<'_>, plan: Plan, summary: Summary) -> Result<Exit, UndoError> {
-    let selection @ Selection { target, .. } = &plan.decisions.changes.selection;
+    let selection = &plan.decisions.changes.selection;
     let head = Head {
         cluster_id: context.client.cluster_id().map_or(0, ClusterId::get),
         request: crc32fast::hash(format!("{selection:?}").as_bytes()),
-        is_forced: context.args.force && target.is_none(),
-        range: target.map_or(selection.range.clone(), |db| Range::of_prefix(database::prefix(db))),
+        is_forced: context.args.force && selection.target.is_none(),
+        range: selection.target.map_or(selection.range.clone(), |db| Range::of_prefix(database::prefix(db))),
         writes: plan.totals.writes,
         skipped: summary.skipped,
         lost_up_to: summary.lost_up_to,
@@ -116,7 +114,7 @@ impl Run {
         summary.changed = written;
         summary.transactions = revisions.len();
         summary.revisions = revisions;
-        summary.skipped += journal.count(&[WriteState::Skipped]);
+        summary.skipped += journal.count(WriteState::Skipped);
         summary.conflicts = if self.is_partial { 0 } else { conflicts };
 
         let Some(stop) = stop else {
@@ -128,7 +126,7 @@ impl Run {
             return Ok(exit);
         };
 
-        if self.earlier.is_none() && written == 0 && journal.count(&[WriteState::Sent]) == 0 {
+        if self.earlier.is_none() && written == 0 && journal.count(WriteState::Sent) == 0 {
             journal.delete();
             return end_unchanged(global, stop, &summary);
         }
@@ -140,23 +138,17 @@ impl Run {
 
     /// Says how far the undo has come, and how to finish it.
     fn print_rest(&self, global: &Global, journal: &mut Journal, stop: &Stop, summary: &mut Summary) {
-        let done = journal.count(&[WriteState::Done, WriteState::Skipped]);
-        let stopped = format!("the undo has stopped after {done} of {}", counted(journal.head.writes, "key"));
-        let path = match journal.save() {
-            Ok(path) => summary.saved.insert(path.into()),
-            Err(error) => {
-                return print_error(&format!("{stopped}, and cannot be saved: {error}; repeat it with --partial"));
-            }
-        };
-
-        let command = self.resume_command(global, path);
-        print_error(&match stop {
-            Stop::Conflict => format!(
+        let keys = counted(journal.head.writes, "key");
+        let stopped = format!("the undo has stopped after {} of {keys}", journal.closed());
+        let saved = journal.save().map(|path| self.resume_command(global, summary.saved.insert(path.into())));
+        print_error(&match (saved, stop) {
+            (Err(error), _) => format!("{stopped}, and cannot be saved: {error}; repeat the command with --partial"),
+            (Ok(command), Stop::Conflict) => format!(
                 "{stopped}, at a conflict. Finish it with one of these:\n  \
                  {command} --force    # overwrites what is in the way\n  \
                  {command} --partial  # skips the conflicts"
             ),
-            _ => format!("{stopped}; finish it with: {command}"),
+            (Ok(command), _) => format!("{stopped}; finish it with: {command}"),
         });
     }
 
@@ -188,9 +180,7 @@ fn end_halfway(global: &Global, stop: Stop, summary: &Summary) -> CliResult {
     match stop {
         Stop::Interrupted => return Ok(Exit::Interrupted),
         Stop::Failed(error @ Error::Unknown(_)) => return show_error(global, error),
-        Stop::Failed(Error::Io(error)) => {
-            print_error(&format!("unknown, the last transactions may or may not take effect: {error}"));
-        }
+        Stop::Failed(Error::Io(error)) => print_error(&format!("its last transactions may still take effect: {error}")),
         Stop::Failed(error) => print_error(&format!("its last request has failed: {error}")),
         Stop::Local(error) => print_error(&error.to_string()),
         Stop::Conflict => {}

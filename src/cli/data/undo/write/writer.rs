@@ -5,10 +5,9 @@
 //!
 //! Not here: what is special to transactions (`transactions`), and to collections (`loads`).
 
-use super::Run;
 use super::journal::{Journal, Open, WriteState};
+use super::{Context, Run};
 use crate::cli::collection_writes::large::Replacer;
-use crate::cli::data::undo::context::Context;
 use crate::cli::data::undo::operation::{Phase, TxnSize, Write, is_lock_key};
 use crate::cli::data::undo::report::step_line;
 use std::sync::atomic::Ordering;
@@ -59,6 +58,8 @@ pub(super) struct Writer<'a, 'c> {
     has_stranded_elements: bool,
     /// It connects for the first collection that needs a staging key.
     pub(super) replacer: Option<Replacer>,
+    /// The first write that no request has yet.
+    next: Option<Open>,
 }
 
 /// The writes of one request: a transaction, or one collection. It is not empty.
@@ -67,22 +68,22 @@ pub(super) type Batch = Vec<Open>;
 impl Writer<'_, '_> {
     /// Makes the open writes. Returns what it has done, and why it has ended early.
     pub(super) fn write_all(context: &mut Context<'_>, run: &Run, journal: &mut Journal) -> (Tally, Option<Stop>) {
-        let has_stranded_elements = journal.count(&[WriteState::Skipped]) > 0;
+        let has_stranded_elements = journal.count(WriteState::Skipped) > 0;
         let progress = context.global.progress();
         let tally = Tally::default();
-        let mut writer = Writer { context, journal, run, progress, tally, has_stranded_elements, replacer: None };
+        let mut writer =
+            Writer { context, journal, run, progress, tally, has_stranded_elements, replacer: None, next: None };
         let stop = writer.write_phases().err();
         writer.progress.end();
         (writer.tally, stop)
     }
 
     fn write_phases(&mut self) -> Result<(), Stop> {
-        let done_before = self.journal.count(&[WriteState::Done, WriteState::Skipped]);
         let mut pipeline = Pipeline::new(&self.context.client);
-        let mut next = self.journal.next_open()?;
+        self.next = self.journal.next_open()?;
         let mut previous_phase = None;
 
-        while let Some(phase) = next.as_ref().map(|open| open.write.phase) {
+        while let Some(phase) = self.next.as_ref().map(|open| open.write.phase) {
             // The history of the earlier phases is long, and says nothing about the queues.
             if phase == Phase::AbsentQueues && previous_phase != Some(phase) && self.run.earlier.is_none() {
                 let revision = self.tally.revisions.iter().copied().fold(self.journal.revision, u64::max);
@@ -90,7 +91,7 @@ impl Writer<'_, '_> {
             }
             previous_phase = Some(phase);
 
-            for batch in self.write_together(&mut pipeline, &mut next, phase, done_before)? {
+            for batch in self.write_together(&mut pipeline, phase)? {
                 self.check_going()?;
                 match batch[0].write.action() {
                     Some(_) => self.write_txn_alone(batch)?,
@@ -102,19 +103,13 @@ impl Writer<'_, '_> {
     }
 
     /// Writes batches of one phase until some must be written alone, and returns those. No request is open afterwards.
-    fn write_together(
-        &mut self,
-        pipeline: &mut Pipeline<Batch>,
-        next: &mut Option<Open>,
-        phase: Phase,
-        done_before: u64,
-    ) -> Result<Vec<Batch>, Stop> {
+    fn write_together(&mut self, pipeline: &mut Pipeline<Batch>, phase: Phase) -> Result<Vec<Batch>, Stop> {
         let mut alone = Vec::new();
         let mut stop = None;
         loop {
             // Queues go in waves, so that one sync covers the marks of many.
             if stop.is_none() && alone.is_empty() && (pipeline.is_empty() || !phase.has_queues()) {
-                stop = self.fill(pipeline, next, phase, &mut alone).err();
+                stop = self.fill(pipeline, phase, &mut alone).err();
                 if phase.has_queues() {
                     self.journal.sync()?;
                 }
@@ -133,22 +128,15 @@ impl Writer<'_, '_> {
                 Err(_) => {}
             }
 
-            let done = done_before + self.tally.written;
-            self.progress.show(|| format!("writing: {done} of {} keys", self.journal.head.writes));
+            self.progress.show(|| format!("writing: {} of {} keys", self.journal.closed(), self.journal.head.writes));
         }
     }
 
     /// Submits batches while the pipeline has space. One that cannot go there is added to `alone`, and ends the filling.
-    fn fill(
-        &mut self,
-        pipeline: &mut Pipeline<Batch>,
-        next: &mut Option<Open>,
-        phase: Phase,
-        alone: &mut Vec<Batch>,
-    ) -> Result<(), Stop> {
-        while pipeline.has_space() && next.as_ref().is_some_and(|open| open.write.phase == phase) {
+    fn fill(&mut self, pipeline: &mut Pipeline<Batch>, phase: Phase, alone: &mut Vec<Batch>) -> Result<(), Stop> {
+        while pipeline.has_space() && self.next.as_ref().is_some_and(|open| open.write.phase == phase) {
             self.check_going()?;
-            let batch = self.take_batch(next, phase)?;
+            let batch = self.take_batch(phase)?;
             if batch.is_empty() {
                 continue;
             }
@@ -168,14 +156,14 @@ impl Writer<'_, '_> {
     }
 
     /// Takes the writes of the next request, without those that are no longer wanted.
-    fn take_batch(&mut self, next: &mut Option<Open>, phase: Phase) -> io::Result<Batch> {
+    fn take_batch(&mut self, phase: Phase) -> io::Result<Batch> {
         let mut batch = Batch::new();
         let mut size = TxnSize::default();
         let now_ms = self.run.clock.unix_ms();
         while let Some(open) =
-            next.take_if(|open| open.write.phase == phase && (size.add(&open.write) || batch.is_empty()))
+            self.next.take_if(|open| open.write.phase == phase && (size.add(&open.write) || batch.is_empty()))
         {
-            *next = self.journal.next_open()?;
+            self.next = self.journal.next_open()?;
             if open.write.version == 0 && open.write.has_expired(now_ms) {
                 self.leave(&open, "its TTL has ended meanwhile")?;
             } else if open.write.ends_collection && self.has_stranded_elements && !self.overwrites(&open.write) {
