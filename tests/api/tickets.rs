@@ -45,6 +45,10 @@ pub(super) fn single_actions(api: &mut Api<'_>) {
         assert_eq!((after.status, after.json().get("ttl_ms").is_some()), (status, has_ttl), "{body}");
         ticket = ticket_of(&response);
     }
+
+    let header = format!("Synod-Ticket: {ticket}");
+    let deleted = api.send("DELETE /v1/keys?prefix=single&valid_ms=60000", &[&header, "Idempotency-Key: prefix"], "");
+    assert!(deleted.ok()["count"] == 0 && ticket_of(&deleted) != ticket);
 }
 
 #[test]

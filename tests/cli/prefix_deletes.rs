@@ -22,7 +22,7 @@ fn large_delete_is_one_revision_and_no_flush() {
     for (revision, count) in [(before, "3001\n"), (before + 1, "1\n")] {
         assert_eq!(cluster.synod(["list", "--count", "--at", &revision.to_string()]).run().ok().stdout, count);
     }
-    cluster.synod(["undo", "--flush"]).run().reports(2, "no flush");
+    cluster.synod(["undo", "--flush"]).run().reports(1, "no flush");
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
         synod backup /backup/monday.snap
         synod del --prefix app/ --yes; synod del config/port; synod del other; synod put app/b new";
     run(&cluster, place.path(), before);
-    cluster.wait_for_line(&["user \"admin\" at 127.0.0.1:", "asks to delete 3 keys that begin with \"app/\""]);
+    cluster.wait_for_line(&["user \"admin\" at 127.0.0.1:", "asks to delete all keys that begin with \"app/\""]);
     run(&cluster, place.path(), &prefix);
     let listed = run(&cluster, place.path(), "synod list --values '' 2>/dev/null");
     assert_eq!(listed, "app/a\told\napp/b\tnew\napp/c\told\nconfig/url\told\n");

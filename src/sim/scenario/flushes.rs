@@ -62,7 +62,7 @@ enum Removal {
 enum Disturbance {
     /// Not even a request follows the flush.
     Silence,
-    /// Further flushes and prefix deletes overlap it.
+    /// Only further flushes and prefix deletes, which also precede half of the faults below.
     Overlaps,
     LeaderDies,
     LeaderIsCutOff,
@@ -180,6 +180,15 @@ impl Run {
         };
 
         let is_silent = matches!(disturbance, Disturbance::Silence);
+        let has_overlaps = match (disturbance, removal) {
+            (Disturbance::Overlaps, _) => true,
+            // A node must also start from a snapshot with a flush alone.
+            (Disturbance::Silence, _) | (Disturbance::StartFromSnapshot, Removal::Flush) => false,
+            _ => self.rng.bool(),
+        };
+        if has_overlaps {
+            self.overlap(leader, flush);
+        }
         for _ in 0..100 {
             if is_removing(&self.scenario, leader) {
                 break;
@@ -190,7 +199,7 @@ impl Run {
 
         match disturbance {
             Disturbance::Silence => return,
-            Disturbance::Overlaps => self.overlap(leader, flush),
+            Disturbance::Overlaps => {}
             Disturbance::LeaderDies => self.scenario.kill(leader),
             Disturbance::LeaderIsCutOff => self.scenario.isolate(leader),
             Disturbance::PowerFails => self.cut_power_of_all(),
@@ -217,23 +226,27 @@ impl Run {
         }
     }
 
-    /// Writes keys among the flushed ones, and deletes them again in several ways. `k7` has a few more keys than one revision.
+    /// Writes keys among the flushed ones, and deletes them again in several ways. A removal takes only a few round trips,
+    /// so these requests follow its beginning closely. `k7` has a few more keys than one revision.
     fn overlap(&mut self, leader: NodeId, flush: &str) {
-        let writes = [set_all(7_000..8_000), set_all(700..800), "SET a new".into()];
-        self.send(leader, Port::Redis, &writes.join("\n"));
-        self.send(leader, Port::Redis, &set_all(4_000..5_200));
-
-        let mut deletes = [
+        let large_write = set_all(4_000..5_200);
+        let mut requests = [
+            (Port::Redis, large_write.as_str()),
             (Port::Debug, "del --prefix k7 --yes"),
             (Port::Debug, "del --prefix k --yes"),
             (Port::Debug, "del --prefix __db --yes"),
-            (Port::Redis, "SELECT 1\nMULTI\nFLUSHDB\nSET k1 again\nEXEC"),
+            (Port::Redis, "SELECT 2\nMULTI\nFLUSHDB\nSET k1 again\nEXEC"),
             (Port::Redis, flush),
         ];
-        self.rng.shuffle(&mut deletes);
-        for (port, lines) in deletes {
+        self.rng.shuffle(&mut requests);
+
+        for (port, lines) in requests {
+            // Only a listing shows a key that has come and gone between two deletes.
+            let put = format!("put k99{} {}", self.rng.usize(..10), self.rng.u64(..));
+            self.send(leader, Port::Debug, &put);
+            self.scenario.run_for(MS / 4);
             self.send(leader, port, lines);
-            self.use_keys(1, MS / 2);
+            self.send(leader, Port::Debug, &"list --from k99 --limit 20\n".repeat(4));
         }
     }
 
