@@ -57,9 +57,9 @@ pub(super) struct Track {
     /// After the last change that was seen.
     pub(super) current: Option<State>,
     /// The last write that is not undone, in words, while `current` differs from `left`.
-    pub(super) later: Option<String>,
+    pub(super) later: Option<Bytes>,
     /// A write that is not undone, but that an undone change has replaced. Returning to `old` would take it back too.
-    pub(super) between: Option<String>,
+    pub(super) between: Option<Bytes>,
     /// Later states that may have been `old` again, written by an earlier undo. Bound: [`REFILLS_MAX`], and one more.
     pub(super) refills: Vec<State>,
     /// An undone revision whose write has also changed a key that the selection leaves out.

@@ -89,7 +89,7 @@ impl Decisions {
             (None, None) => (delete, Some("it did not exist".into())),
             (Some(old), None) => match self.restoration(key, track, old) {
                 Ok(write) => (write, None),
-                Err((verdict, why)) => return Some((verdict, vec![why])),
+                Err(conflict) => return Some(conflict),
             },
         };
 
@@ -136,45 +136,39 @@ impl Decisions {
         let key_there = database::stored_key(db, &name);
         Some(match self.restoration(key, track, old) {
             Ok(write) => (Verdict::Write(Write { key: key_there, phase: Phase::of(&write), ..write }), risks),
-            Err((verdict, why)) => (verdict, vec![why]),
+            Err(conflict) => conflict,
         })
     }
 
     /// Why the key would be gone by now, if it had kept its old state.
     fn why_gone(&self, key: &Bytes, old: &State) -> Option<String> {
         let Changes { versions, now_ms, .. } = &self.changes;
+        let has_no_field = versions.get(key, old.version).is_some_and(|version| version.content.is_none());
         match &old.expires {
             Expires::At(unix_ms) if unix_ms <= now_ms => Some(format!("its TTL ended at {}", format_date(*unix_ms))),
             Expires::WithEndedLease(id) => Some(format!("its lease {} has ended", quote(id))),
-            _ => versions
-                .get(key, old.version)?
-                .content
-                .is_none()
-                .then(|| "the TTLs of all its fields have ended".into()),
+            _ => has_no_field.then(|| "the TTLs of all its fields have ended".into()),
         }
     }
 
     /// The write that gives an absent key its old state, or else a conflict that no flag resolves.
-    fn restoration(&self, key: &Bytes, track: &Track, old: &State) -> Result<Write, (Verdict, String)> {
-        let content = match (old.shape, old.obstacle(key), self.changes.versions.content(key, old.version)) {
-            (Shape::String { .. }, ..) => Content::String(track.old_value.clone()),
-            (Shape::Collection(name), Some(why), _) => {
-                return Err((Verdict::Conflict, format!("this {name} cannot be written again, because {why}")));
-            }
-            (Shape::Collection(_), None, Some(content)) => content.clone(),
-            // A replacement by another collection looks like an edit, if no node has kept the old one.
-            (Shape::Collection(name), ..) if track.was_edited_or_replaced => {
-                return Err((
-                    Verdict::Missing,
-                    format!("the {name} was edited, and the history keeps no single edits"),
-                ));
-            }
-            (Shape::Collection(name), ..) => {
-                return Err((Verdict::Missing, format!("the nodes have not kept this {name}")));
-            }
+    fn restoration(&self, key: &Bytes, track: &Track, old: &State) -> Result<Write, Decision> {
+        let write = Write { key: key.clone(), ttl: old.ttl(), lease: old.lease().cloned(), ..Write::default() };
+        let Shape::Collection(name) = old.shape else {
+            return Ok(Write { content: Some(Content::String(track.old_value.clone())), ..write });
         };
-        let lease = old.lease().cloned();
-        Ok(Write { key: key.clone(), content: Some(content), ttl: old.ttl(), lease, ..Write::default() })
+        if let Some(why) = old.obstacle(key) {
+            return Err((Verdict::Conflict, vec![format!("this {name} cannot be written again, because {why}")]));
+        }
+
+        let may_be_edited = track.was_edited_or_replaced;
+        let why = match self.changes.versions.content(key, old.version) {
+            Some(content) => return Ok(Write { content: Some(content.clone()), ..write }),
+            // A replacement by another collection looks like an edit, if no node has kept the old one.
+            None if may_be_edited => format!("the {name} was edited, and the history keeps no single edits"),
+            None => format!("the nodes have not kept this {name}"),
+        };
+        Err((Verdict::Missing, vec![why]))
     }
 
     /// The conflicts about what the key holds now, and about the writes of others.
@@ -191,14 +185,13 @@ impl Decisions {
         let is_as_left = self.changes.versions.is_same(key, track.left.as_ref(), track.current.as_ref());
         let later = if is_as_left { None } else { track.later.as_ref() };
         let other_write = later.or(track.between.as_ref());
-        conflicts.extend(other_write.cloned());
+        conflicts.extend(other_write.map(|words| String::from_utf8_lossy(words).into()));
 
         if let Some(current @ State { shape: Shape::Collection(name), .. }) = &track.current {
             if other_write.is_some() || !self.is_written_whole(key, track) || current.obstacle(key).is_some() {
                 conflicts.push(format!("it is now a {name}"));
             } else if self.has_stranded_elements {
-                conflicts
-                    .push(format!("it is now a {name}, which may have the elements of a key that cannot come back"));
+                conflicts.push(format!("it is now a {name}, which may have elements of a key that cannot return"));
             }
         }
         conflicts

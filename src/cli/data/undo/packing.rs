@@ -61,16 +61,6 @@ impl Pack for Bytes {
     }
 }
 
-impl Pack for String {
-    fn pack(&self, out: &mut Vec<u8>) {
-        Bytes::from(self.clone()).pack(out);
-    }
-
-    fn unpack(from: &mut &[u8]) -> String {
-        String::from_utf8_lossy(&Bytes::unpack(from)).into()
-    }
-}
-
 impl<T: Pack> Pack for Option<T> {
     fn pack(&self, out: &mut Vec<u8>) {
         self.is_some().pack(out);

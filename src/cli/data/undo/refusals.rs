@@ -99,19 +99,19 @@ pub(super) fn of_source(shortfall: Shortfall, args: &UndoArgs) -> CliError {
         Shortfall::LostWrites => CliError::not_done(
             "the files have writes that this cluster does not have: its nodes have restarted from old copies",
         ),
-        Shortfall::BeginLate { from, first, damage } => {
+        Shortfall::BeginsLate { from, first, damage } => {
             let why = damage.unwrap_or_else(|| format!("it begins at {first}"));
             let others = "another node's directory, the archive or an older backup may have it";
             CliError::not_done(format!("{files} does not reach back to {from}: {why}; {others}"))
         }
-        Shortfall::EndEarly { end, damage } => {
+        Shortfall::EndsEarly { end, damage } => {
             let next_step = damage.as_deref().unwrap_or(match args.archive {
                 Some(_) => "A write reaches the archive after about ten seconds, so try again",
                 None => "Name the directory of a node that is up to date",
             });
             incomplete(format!("{files} ends at revision {end}, and the nodes' history begins later. {next_step}"))
         }
-        Shortfall::EndBeforeDate(last) => CliError::not_done(format!("{files} ends at {last}")),
+        Shortfall::EndsBeforeDate(last) => CliError::not_done(format!("{files} ends at {last}")),
         Shortfall::Misdated { revision, unix_ms } => CliError::not_done(archive::misdated(revision, unix_ms)),
     }
 }

@@ -79,7 +79,7 @@ impl<'a> Playback<'a> {
         match replay.later_ms {
             Some(unix_ms) if is_misdated(unix_ms, now_ms) => Err(Source(Shortfall::Misdated { revision, unix_ms })),
             Some(_) => Ok(revision),
-            None => Err(Source(Shortfall::EndBeforeDate(RestorePoint::of(&replay.state)))),
+            None => Err(Source(Shortfall::EndsBeforeDate(RestorePoint::of(&replay.state)))),
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a> Playback<'a> {
         let history = catalog.living_history(self.context.client.cluster_id(), from)?;
         let (state, damage) = self.load_first(history.load_backups_before(from))?;
         let Some(state) = state else {
-            return Err(Source(Shortfall::BeginLate { from, first: history.beginning(), damage }));
+            return Err(Source(Shortfall::BeginsLate { from, first: history.beginning(), damage }));
         };
 
         let mut replay = begin(state, stop);

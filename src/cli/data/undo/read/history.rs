@@ -13,6 +13,8 @@ use synod_redis::database;
 /// At most this many keys are listed in memory at once. For more, the changes of the whole range are read.
 const LISTED_KEYS_MAX: usize = 20_000;
 
+type Spans = BTreeMap<Bytes, Span>;
+
 /// Adds the changes of a span, and those of the named writes that begin before it.
 pub(super) fn add_history(context: &mut Context<'_>, tracker: &mut Tracker, span: Span) -> Result<(), Error> {
     let selection = tracker.changes.selection.clone();
@@ -75,14 +77,10 @@ fn add_span(context: &mut Context<'_>, tracker: &mut Tracker, span: Span) -> Res
 }
 
 /// For each key, the revisions with the changes that the tracker wants. `None`: the whole range must be read.
-fn find_wanted(
-    context: &mut Context<'_>,
-    tracker: &Tracker,
-    span: Span,
-) -> Result<Option<BTreeMap<Bytes, Span>>, Error> {
+fn find_wanted(context: &mut Context<'_>, tracker: &Tracker, span: Span) -> Result<Option<Spans>, Error> {
     let Context { global, client, .. } = context;
     let changes = &tracker.changes;
-    let mut wanted = BTreeMap::<Bytes, Span>::new();
+    let mut wanted = Spans::new();
     let listed = each_recent_outline(global, client, &changes.selection.range, span, &mut |change| {
         if let Some(span) = wanted.get_mut(change.key) {
             span.end = change.revision;
@@ -108,28 +106,24 @@ fn find_wanted(
 pub(super) fn add_present(context: &mut Context<'_>, tracks: &mut Tracks) -> Result<(), Error> {
     let now_ms = Clock::read(&mut context.client)?.unix_ms();
     for first in (0..tracks.len()).step_by(LISTED_KEYS_MAX) {
-        let keys = Vec::from_iter(tracks.iter_from(first).take(LISTED_KEYS_MAX).map(|(key, _)| key));
-        each_present(
-            &mut context.client,
-            keys.into_iter().map(|key| (key, RangeContent::Details)),
-            &mut |key, entry| {
-                let mut track = tracks.get(key).expect("only its keys are read");
-                let present = entry.and_then(|entry| entry.split_details());
-                let known = track.current.as_ref();
-                if present.as_ref().map(|(_, entry)| entry.value.version) == known.map(|known| known.version) {
-                    return Ok(());
-                }
+        let keys = tracks.iter_from(first).take(LISTED_KEYS_MAX).map(|(key, _)| (key, RangeContent::Details));
+        each_present(&mut context.client, Vec::from_iter(keys).into_iter(), &mut |key, entry| {
+            let mut track = tracks.get(key).expect("only its keys are read");
+            let present = entry.and_then(|entry| entry.split_details());
+            let known = track.current.as_ref();
+            if present.as_ref().map(|(_, entry)| entry.value.version) == known.map(|known| known.version) {
+                return Ok(());
+            }
 
-                let write = match (&present, known.map(|known| &known.expires)) {
-                    (Some((details, entry)), _) => Some(describe_write(entry.value.version, details)),
-                    (None, Some(Expires::At(unix_ms))) if *unix_ms <= now_ms => None,
-                    (None, _) => Some("it was deleted after the end of the files".into()),
-                };
-                on_later(&mut track, present.map(|(details, entry)| State::of(&details, &entry)).transpose()?, write);
-                tracks.insert(key, track);
-                context.memory.check()
-            },
-        )?;
+            let write = match (&present, known.map(|known| &known.expires)) {
+                (Some((details, entry)), _) => Some(describe_write(entry.value.version, details)),
+                (None, Some(Expires::At(unix_ms))) if *unix_ms <= now_ms => None,
+                (None, _) => Some("it was deleted after the end of the files".into()),
+            };
+            on_later(&mut track, present.map(|(details, entry)| State::of(&details, &entry)).transpose()?, write);
+            tracks.insert(key, track);
+            context.memory.check()
+        })?;
     }
     Ok(())
 }

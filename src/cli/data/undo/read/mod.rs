@@ -108,7 +108,7 @@ fn read_files(context: &mut Context<'_>, mut tracker: Tracker) -> Read {
             add_present(context, &mut tracker.changes.tracks)?;
         }
         Err(error) if is_compacted(&error) => {
-            return Err(Source(Shortfall::EndEarly { end: replayed.end, damage: replayed.damage }));
+            return Err(Source(Shortfall::EndsEarly { end: replayed.end, damage: replayed.damage }));
         }
         added => added?,
     }

@@ -2,6 +2,7 @@
 
 use super::{Changes, Mistake, REFILLS_MAX, State, Sweep, Track};
 use crate::cli::data::changes::{Change, Outline};
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::io;
 use synod_command::render::quote;
@@ -134,7 +135,7 @@ fn on_undone(track: &mut Track, current: Option<State>) {
 }
 
 /// Takes a change that is not undone. `write` is `None` if the key has expired.
-pub(super) fn on_later(track: &mut Track, current: Option<State>, write: Option<String>) {
+pub(super) fn on_later(track: &mut Track, current: Option<State>, write: Option<Bytes>) {
     note_refill(track, current.as_ref());
 
     let is_as_left = match (&track.left, &current) {
@@ -160,9 +161,9 @@ fn note_refill(track: &mut Track, current: Option<&State>) {
     }
 }
 
-pub(super) fn describe_write(revision: u64, details: &Details) -> String {
+pub(super) fn describe_write(revision: u64, details: &Details) -> Bytes {
     let provenance = details.provenance.as_ref();
     let user = provenance.and_then(|it| it.user.as_ref()).map(|user| format!(" by {}", quote(user.as_bytes())));
     let time = provenance.map(|it| format!(" at {}", it.time()));
-    format!("it was changed again in revision {revision}{}{}", user.unwrap_or_default(), time.unwrap_or_default())
+    format!("it was changed again in revision {revision}{}", String::from_iter(user.into_iter().chain(time))).into()
 }

@@ -75,13 +75,13 @@ impl Writer<'_, '_> {
     pub(super) fn write_collection_alone(&mut self, open: &Open) -> Result<(), Stop> {
         let may_repeat_jobs = self.may_repeat_jobs(open);
         if (open.was_sent || may_repeat_jobs) && self.has_old_content(&entry_of(open))? {
-            return Ok(self.mark(slice::from_ref(open), WriteState::Done)?);
+            return Ok(self.journal.mark(slice::from_ref(open), |_| WriteState::Done)?);
         }
         if may_repeat_jobs {
             return Ok(self.conflict(open, MAY_BE_RESTORED)?);
         }
 
-        self.mark(slice::from_ref(open), WriteState::Sent)?;
+        self.journal.mark(slice::from_ref(open), |_| WriteState::Sent)?;
         self.journal.sync()?;
         let version = (!self.overwrites(&open.write)).then_some(open.write.version);
         let replacer = match &mut self.replacer {
@@ -105,7 +105,7 @@ impl Writer<'_, '_> {
             Outcome::Moved(revision) => {
                 self.tally.written += 1;
                 self.tally.revisions.push(revision);
-                return Ok(self.mark(one, WriteState::Done)?);
+                return Ok(self.journal.mark(one, |_| WriteState::Done)?);
             }
             Outcome::Written => return Ok(self.leave(open, "its TTL has ended meanwhile")?),
             Outcome::Exists | Outcome::Interrupted => Ok(CHANGED.into()),

@@ -111,11 +111,9 @@ impl Run {
         let Tally { written, conflicts, mut revisions, unknown } = tally;
 
         revisions.sort_unstable();
-        summary.changed = written;
-        summary.transactions = revisions.len();
-        summary.revisions = revisions;
-        summary.skipped += journal.count(WriteState::Skipped);
-        summary.conflicts = if self.is_partial { 0 } else { conflicts };
+        let skipped = summary.skipped + journal.count(WriteState::Skipped);
+        let conflicts = if self.is_partial { 0 } else { conflicts };
+        summary = Summary { changed: written, transactions: revisions.len(), revisions, skipped, conflicts, ..summary };
 
         let Some(stop) = stop else {
             journal.delete();

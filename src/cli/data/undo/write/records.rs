@@ -1,6 +1,6 @@
 //! The bodies of the records in a journal. Integers are big-endian, and each byte string follows its length as a `u32`.
 
-use crate::cli::data::undo::operation::{Phase, Write};
+use crate::cli::data::undo::operation::{Phase, Phase::*, Write};
 use bytes::{Buf, BufMut, Bytes};
 use synod_engine::kv::Tree;
 use synod_proto::kv::{Range, Ttl};
@@ -8,10 +8,7 @@ use synod_redis::dump::{Builder, Content, Element};
 use synod_redis::layout::Kind;
 
 /// By their number in a record.
-const PHASES: [Phase; 6] = {
-    use Phase::*;
-    [AbsentStrings, AbsentHashes, AbsentQueues, ReplacingHashes, ReplacingQueues, Rest]
-};
+const PHASES: [Phase; 6] = [AbsentStrings, AbsentHashes, AbsentQueues, ReplacingHashes, ReplacingQueues, Rest];
 const DELETE: u8 = 0;
 const STRING: u8 = 1;
 const LEASED_STRING: u8 = 2;

@@ -60,7 +60,7 @@ impl Writer<'_, '_> {
             self.tally.revisions.push(done.revision);
         }
 
-        self.mark(batch, WriteState::Done)?;
+        self.journal.mark(batch, |_| WriteState::Done)?;
         for (open, answer) in batch.iter().zip(done.answers) {
             // A write fails alone if it is the only one.
             if let ActionAnswer::Failed(error) = answer {
@@ -108,7 +108,7 @@ impl Writer<'_, '_> {
     }
 
     fn attempt(&mut self, batch: &[Open]) -> Result<Option<Rejection>, Stop> {
-        self.mark(batch, WriteState::Sent)?;
+        self.journal.mark(batch, |_| WriteState::Sent)?;
         // Unlike `Client::txn`, a pipeline returns the answers if a write has failed without a rollback.
         let mut pipeline = Pipeline::new(&self.context.client);
         let request = self.txn_request(batch);
@@ -150,7 +150,7 @@ impl Writer<'_, '_> {
             if self.overwrites(&open.write) || entry.map_or(0, |entry| entry.value.version) == open.write.version {
                 rest.push(open);
             } else if has_old_state(&open, entry) {
-                self.mark(slice::from_ref(&open), WriteState::Done)?;
+                self.journal.mark(slice::from_ref(&open), |_| WriteState::Done)?;
             } else {
                 self.conflict(&open, CHANGED)?;
             }

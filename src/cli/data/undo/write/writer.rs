@@ -149,7 +149,7 @@ impl Writer<'_, '_> {
                 alone.push(batch);
                 break;
             };
-            self.mark(&batch, WriteState::Sent)?;
+            self.journal.mark(&batch, |_| WriteState::Sent)?;
             pipeline.submit(&mut self.context.client, request, batch);
         }
         Ok(())
@@ -205,10 +205,6 @@ impl Writer<'_, '_> {
         (self.journal.head.is_forced || self.run.is_forced) && !is_lock_key(&write.key)
     }
 
-    pub(super) fn mark(&mut self, batch: &[Open], mark: WriteState) -> io::Result<()> {
-        self.journal.mark(batch, |_| mark)
-    }
-
     /// Notes that this run's request for a batch has certainly not run.
     pub(super) fn unmark(&mut self, batch: &[Open]) -> io::Result<()> {
         self.journal.mark(batch, |open| if open.was_sent { WriteState::Sent } else { WriteState::Pending })
@@ -217,7 +213,7 @@ impl Writer<'_, '_> {
     /// Ends a write whose key would be gone without the mistake too.
     pub(super) fn leave(&mut self, open: &Open, why: &str) -> io::Result<()> {
         self.print("leave", &open.write.key, why);
-        self.mark(slice::from_ref(open), WriteState::Done)
+        self.journal.mark(slice::from_ref(open), |_| WriteState::Done)
     }
 
     /// Reports a conflict. With `--partial`, that ends the write.
@@ -230,7 +226,7 @@ impl Writer<'_, '_> {
 
         self.has_stranded_elements |= open.write.action().is_none();
         self.print("skip", &open.write.key, why);
-        self.mark(slice::from_ref(open), WriteState::Skipped)
+        self.journal.mark(slice::from_ref(open), |_| WriteState::Skipped)
     }
 
     fn print(&mut self, action: &str, key: &[u8], words: &str) {
