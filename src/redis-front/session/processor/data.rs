@@ -13,7 +13,8 @@ use crate::session::transaction::Slot;
 use crate::session::{blocking, scripts};
 use bytes::Bytes;
 use synod_gateway::front::DropReason;
-use synod_proto::kv::Query;
+use synod_proto::kv::{Op, Query};
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::encoded::{OutcomeRef, Strings};
 
@@ -233,7 +234,11 @@ impl CommandProcessor {
             match next {
                 // The batch has used up its time on retries, as when a reply keeps outgrowing its reservation.
                 BatchStep::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
-                BatchStep::Ask(op) => {
+                BatchStep::Ask(mut op) => {
+                    // Only a pipeline of plain SETs becomes a transaction, and an undo may take back each of them alone.
+                    if let RequestOp::Write(Op::Txn(sets)) = &mut op {
+                        sets.is_divisible = Capability::ContinuedRevisions.is_in(context.node.version());
+                    }
                     let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
                     self.deadline = context.service_time() + timeout;
                     self.work = Work::Batch;
