@@ -189,13 +189,18 @@ fn segments_that_appear_meanwhile_are_read() {
 
 #[test]
 fn backups_keep_the_source_of_a_flush_until_the_log_has_grown() {
-    let mut site = Site::start(&["--snapshot-bytes", "4MiB"]);
+    let mut site = Site::start(&["--snapshot-bytes", "16MiB"]);
+    let fill = |site: &Site, megabytes| {
+        for _ in 0..megabytes {
+            site.fill("__db1__:page:", 10, 100_000);
+        }
+    };
     let first_segment = site.cluster.data_dir(1).join("wal-0000000001.log");
     wait_for("the log has lost its beginning", || {
-        site.fill("__db1__:page:", 10, 100_000);
+        fill(&site, 3);
+        site.take_snapshot();
         !first_segment.exists()
     });
-    site.take_snapshot();
     site.write(&["SET order chair", "FLUSHDB"]);
 
     let undo = format!("synod put mark 1; synod backup - >copy; synod undo --flush --dry-run {}", site.data_dir());
@@ -204,8 +209,8 @@ fn backups_keep_the_source_of_a_flush_until_the_log_has_grown() {
     }
 
     // Frequent backups do not keep the log from being truncated.
-    for _ in 0..6 {
-        site.fill("__db1__:page:", 10, 100_000);
+    for _ in 0..3 {
+        fill(&site, 6);
         site.run("synod backup - >copy").ok();
     }
     site.run(&undo).reports(3, "does not reach back");

@@ -81,12 +81,12 @@ fn prefix_delete_is_whole_or_refused_for_the_user_of_a_prefix() {
 #[cfg(target_os = "linux")]
 fn small_keys_take_little_memory() {
     let mut site = Site::start(&[]);
-    site.fill("rate:user:", 80_000, 1);
+    site.fill("rate:user:", 50_000, 1);
     site.write(&["FLUSHALL"]);
 
-    // The keys count 8 MB, and an undo leaves 32 MB free.
+    // The keys count 5 MB, and an undo leaves 32 MB free.
     for source in [String::new(), site.data_dir()] {
-        let undo = site.run(&format!("ulimit -d 80000; synod undo --flush --dry-run {source} >/dev/null"));
-        undo.reports(0, "would change 80000 keys");
+        let undo = site.run(&format!("ulimit -d 72000; synod undo --flush --dry-run {source} >/dev/null"));
+        undo.reports(0, "would change 50000 keys");
     }
 }
