@@ -1,5 +1,6 @@
 //! The warnings of commands that end collections which no undo can restore. They appear only if there is such a collection.
 
+use super::context::ask_all;
 use super::state::State;
 use super::versions::page_of;
 use crate::cli::collection_writes::requests::node_status;
@@ -7,7 +8,7 @@ use crate::cli::data::history::{OTHER_SOURCES, each_change};
 use crate::cli::{Global, du};
 use bytes::Bytes;
 use synod_client::Cause;
-use synod_client::blocking::{Client, Error, Pipeline};
+use synod_client::blocking::{Client, Error};
 use synod_command::console::{counted, print_note};
 use synod_command::render::quote;
 use synod_gateway::views::sizes::{CollectionSum, SizesView};
@@ -74,6 +75,10 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
         return Ok(Vec::new());
     };
 
+    // The deletes of a large prefix delete follow its revision.
+    let is_sweep = status.prefix_deletes.iter().any(|row| row.revision + 1 == *last);
+    let end = if is_sweep { status.revision } else { *last };
+
     // Reading the history downloads the old values, so the status decides first whether anything can be lost.
     let dropped = status.ended_collections_dropped_revision;
     let is_all_kept = status.revision >= *last && dropped.is_some_and(|dropped| dropped < *first);
@@ -86,12 +91,13 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
     };
 
     let mut ended = Vec::new();
-    each_change(global, client, &range, first - 1, *last, &mut |change| {
-        let is_own = revisions.binary_search(&change.change.revision).is_ok();
+    each_change(global, client, &range, first - 1, end, &mut |change| {
+        let is_swept = is_sweep && change.previous_version() < Some(*last);
+        let is_own = is_swept || revisions.binary_search(&change.change.revision).is_ok();
         if let Some((details, entry)) = change.before.and_then(|before| before.previous) {
-            let state = State::of(&details, &entry);
+            let state = State::of(&details, &entry)?;
             // A collection whose lease has ended would be gone anyway.
-            let is_wanted = state.is_collection() && !matches!(state.expires, Some(Expires::WithEndedLease(_)));
+            let is_wanted = state.is_collection() && !matches!(state.expires, Expires::WithEndedLease(_));
             if is_own && is_wanted && !is_staging_key(&entry.key) {
                 ended.push((entry.key, state));
             }
@@ -104,26 +110,21 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
 
 /// Asks the node for each of these versions, without their elements.
 fn probe(client: &mut Client, ended: Vec<(Bytes, State)>) -> Result<Vec<Loss>, Error> {
-    let mut ended = ended.into_iter();
-    let mut pipeline = Pipeline::new(client);
     let mut losses = Vec::new();
-    loop {
-        while pipeline.has_space()
-            && let Some((key, state)) = ended.next()
-        {
-            match state.obstacle(&key) {
-                Some(why) => losses.push(Loss { key, why, is_in_files: false }),
-                None => {
-                    let beyond_the_end =
-                        RequestOp::Elements { key: key.clone(), version: state.version, rank: COUNT_MAX };
-                    pipeline.submit(client, beyond_the_end, key);
-                }
-            }
-        }
-
-        let Some(probed) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(losses) };
-        if page_of(probed.end)?.is_none() {
-            losses.push(Loss { key: probed.tag, why: "it does not fit into --history-bytes", is_in_files: true });
+    let mut probes = Vec::new();
+    for (key, state) in ended {
+        let beyond_the_end = RequestOp::Elements { key: key.clone(), version: state.version, rank: COUNT_MAX };
+        match state.obstacle(&key) {
+            Some(why) => losses.push(Loss { key, why, is_in_files: false }),
+            None => probes.push((beyond_the_end, key)),
         }
     }
+
+    ask_all(client, probes.into_iter(), |key, end| {
+        if page_of(end)?.is_none() {
+            losses.push(Loss { key, why: "it does not fit into --history-bytes", is_in_files: true });
+        }
+        Ok(None)
+    })?;
+    Ok(losses)
 }
