@@ -400,6 +400,18 @@ impl DataCommand {
         }
     }
 
+    /// Whether the command creates a lease, and names neither its id nor a prefix.
+    pub fn lacks_lease_prefix(&self) -> bool {
+        matches!(self, DataCommand::Lease { command: LeaseCommand::Grant { prefix: None, id: None, .. } })
+    }
+
+    /// Gives such a command the prefix that its user owns.
+    pub fn place_lease(&mut self, owned: &[u8]) {
+        if let DataCommand::Lease { command: LeaseCommand::Grant { prefix: prefix @ None, id: None, .. } } = self {
+            *prefix = Some(Bytes::copy_from_slice(owned));
+        }
+    }
+
     /// Chooses the id of a `lease grant`, unless it names one.
     pub fn name_lease(&mut self, random: impl FnOnce() -> u64) {
         if let DataCommand::Lease { command: LeaseCommand::Grant { prefix, id: id @ None, .. } } = self {

@@ -26,6 +26,7 @@ use synod_gateway::config::{Config, TlsMode};
 use synod_gateway::settings;
 use synod_paxos::rules::Rules;
 use synod_paxos::{NodeId, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::units::round_size;
 
 /// Longest time that an ending node waits for its sockets to accept the last replies.
@@ -126,8 +127,10 @@ fn warn_of_risky_flags(config: &Config) {
     }
 
     if config.allow_faults {
-        let who = if config.users.is_some() { "admin" } else { "client" };
-        log::warn!("--allow-faults: any {who} can crash this node, through the client port too; use it only for tests");
+        log::warn!(
+            "--allow-faults: any admin, or any client if there are no users, can crash this node, through the client port \
+             too; use it only for tests"
+        );
     }
     if let Some(failures) = config.acceptor_failures {
         log::warn!("--acceptor-failures {failures}: this node stops voting at random; use it only for tests");
@@ -135,7 +138,7 @@ fn warn_of_risky_flags(config: &Config) {
 }
 
 /// One line with the node's addresses, and whether TLS and users are on.
-fn describe_ports(config: &Config, server: &Server) -> String {
+fn describe_ports(config: &Config, server: &Server, table: Option<&StoredConfig>) -> String {
     let ports = server.listening().map(|(port, address)| format!("{address} ({port})"));
     let tls = match config.tls.as_ref().map(|tls| tls.mode) {
         None => "off",
@@ -146,9 +149,10 @@ fn describe_ports(config: &Config, server: &Server) -> String {
         [] => String::new(),
         plain => format!(", except on {}", plain.join(" and ")),
     };
-    let users = match &config.users {
-        None => "off".into(),
-        Some(file) => format!("from {file:?}"),
+    let users = match (table, &config.users) {
+        (Some(stored), _) if !stored.config.users.is_empty() => "from the cluster".into(),
+        (_, Some(file)) if server.has_users() => format!("from {file:?}"),
+        _ => "off".into(),
     };
 
     format!(
@@ -190,7 +194,9 @@ impl Node {
 
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(disk.clone(), &config, seed)?;
-        if let Some(stored) = turn.machine().state().cluster_config()
+        let table = turn.machine().state().cluster_config().cloned();
+        secured_directory::check_table(&disk, &config, table.as_deref())?;
+        if let Some(stored) = &table
             && let changed @ [_, ..] = &config.founding.changed(&stored.config)[..]
         {
             return Err(StartError::ChangedFlag(changed.join("; ")));
@@ -202,10 +208,11 @@ impl Node {
         turn.set_thresholds(thresholds);
 
         log_quota(turn.machine());
-        log::info!("{}", describe_ports(&config, &server));
         warn_of_risky_flags(&config);
 
+        // The start passes the state's users and settings on.
         turn.start(&mut server).map_err(StartError::Fatal)?;
+        log::info!("{}", describe_ports(&config, &server, table.as_deref()));
         log_cache(turn.machine());
         Ok(Node { turn, server, redis_password: config.redis_password })
     }

@@ -1,7 +1,7 @@
 //! A data directory remembers that its node required TLS, and that it had a users file.
 //!
-//! Each of the two is an empty file, which a crash cannot leave half written and which older releases ignore. Once the
-//! state has a table, that says whether there are users, and the second file is removed.
+//! Each of the two is an empty file, which a crash cannot leave half written and which older releases ignore. The second
+//! is removed once the cluster keeps users, or has taken over that users file.
 //!
 //! Invariant:
 //! * `security-is-remembered`: A node starts without a protection that it had at its last start only if a flag turns that
@@ -83,7 +83,7 @@ pub(crate) fn check_table(disk: &Disk, config: &Config, table: Option<&StoredCon
     Ok(())
 }
 
-/// Lets the node start without a users file, because its state has a table. If a crash takes that table from the state,
+/// Lets the node start without a users file, because the table in its state has superseded it. If a crash takes that table from the state,
 /// the node shows no data until it has caught up (`open-only-once-current`).
 pub(crate) fn forget_users_file(data_dir: &Path) {
     let disk = Disk::new(data_dir);

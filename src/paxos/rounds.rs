@@ -285,9 +285,9 @@ impl Freshness {
     }
 
     /// The highest possible age of the state applied up to `applied`. `None`: unknown.
-    pub(crate) fn age(&mut self, now: Time, applied: Slot) -> Option<Duration> {
-        self.advance(applied);
-        self.fresh_at.map(|at| now.since(at))
+    pub(crate) fn age(&self, now: Time, applied: Slot) -> Option<Duration> {
+        let reached = self.pending.filter(|(slot, _)| *slot <= applied).map(|(_, at)| at);
+        self.fresh_at.max(reached).map(|at| now.since(at))
     }
 
     /// Moves `fresh_at` forward if the pending slot has been applied.

@@ -91,6 +91,11 @@ fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand, 
         *from = Some(revision.to_string().into());
     }
     if command.verb() == Verb::Lease {
+        if command.lacks_lease_prefix()
+            && let Some(prefix) = lease::default_prefix(global, client)?
+        {
+            command.place_lease(prefix.as_bytes());
+        }
         let random = Options::random()?.seed;
         command.name_lease(|| random);
     }

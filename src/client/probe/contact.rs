@@ -179,7 +179,7 @@ impl Contact {
 
     /// Switches the connection to the text protocol of the debug port.
     pub(super) fn into_debug_session(mut self) -> Result<Stream, ContactError> {
-        let end = match self.call(&Frame::Debug { line: Bytes::new() })? {
+        let end = match self.call(&Frame::Debug { line: Bytes::new(), users_slot: synod_paxos::Slot::ZERO })? {
             Frame::DebugReply { text } => ReplyEnd::parse(&text),
             _ => None,
         };

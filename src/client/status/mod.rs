@@ -279,11 +279,13 @@ pub struct StatusView {
     /// The last Redis command or script that was refused at a limit, with its user. Needs the monitor right, and the
     /// right to read all keys.
     pub redis_refusal: Option<String>,
-    /// The first digits of the loaded users file's SHA-256, or `off`.
+    /// The first digits of the SHA-256 of the users' text, or `off`.
     pub users: Option<String>,
-    /// Why the users file on disk was refused.
+    /// Why the node's users file was refused or is not in force.
     /// Only admins see the text. The monitor right shows that there is a problem.
     pub users_problem: Option<String>,
+    /// Where the ids of this client's leases begin by default: the first prefix that its user owns. `null`: anywhere.
+    pub lease_prefix: Option<String>,
 }
 
 impl StatusView {

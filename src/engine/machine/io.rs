@@ -118,9 +118,7 @@ pub enum Input {
     ClientGone { connection: u64 },
     /// This watch shows what this node applies, and stays even if the node is cut off.
     PinWatch { id: RequestId },
-    /// The users of these watches may not read their keys any more.
-    ForbidWatches { watches: Vec<RequestId> },
-    /// A users file was put in force. Without users, there is no such input.
+    /// The users have changed. Without users, there is no such input.
     WritableKeys(WritableKeys),
     /// The users of this slot have admitted all requests of clients that follow. It answers [`Directive::ClusterConfig`].
     UsersInForce { users_slot: Slot },

@@ -150,11 +150,6 @@ impl Machine {
             Input::Corrupt => state.corrupt(),
             Input::ClientGone { connection } => return watches.end_connection(connection),
             Input::PinWatch { id } => return watches.pin(id),
-            Input::ForbidWatches { watches: forbidden } if self.settings.rules.permit_by_present_file => {
-                return watches.refuse(forbidden, &not_done(Code::Forbidden), directives);
-            }
-            // The rule is turned off, as in a lesson, so the watches wrongly continue.
-            Input::ForbidWatches { .. } => return,
             Input::WritableKeys(keys) => return clients.writes.set_writable_keys(keys),
             Input::UsersInForce { users_slot } => return self.config.on_gateway_users(users_slot),
             Input::FoundingUsers(users) => return consensus.founding_values.set_users(*users),

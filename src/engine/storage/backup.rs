@@ -25,12 +25,13 @@
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::snapshot::{Header, SnapshotReader, SnapshotWriter, TRAILER_BYTES, publish, temporary_name};
-use crate::kv::digest::Digest;
+use crate::kv::digest::{Digest, of_encoded};
 use crate::kv::item::{ItemRef, Summary};
 use crate::kv::snapshot::Checker;
 use crate::kv::{FlushedVersions, REVISION_GAP};
 use crc32fast::Hasher;
 use std::io::IoSlice;
+use synod_proto::cluster_config::{ClusterConfig, StoredConfig};
 use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::COUNT_MAX;
 
@@ -50,19 +51,53 @@ pub struct Proven {
     pub unflushed: Summary,
     /// The header of the snapshot that the new cluster begins with.
     pub(super) beginning: Header,
+    /// The users and settings of that snapshot, if the backup has any.
+    cluster_config: Option<StoredConfig>,
+}
+
+/// What the operator chooses for a restored cluster. Nodes with different choices cannot found a cluster together.
+#[derive(Clone, Debug, Default)]
+pub struct Choices {
+    /// All changes of the new cluster have higher revisions.
+    pub min_revision: u64,
+    /// Replaces the backup's users and settings, if it has any. `None`: they stay.
+    pub cluster_config: Option<ClusterConfig>,
+}
+
+/// The header of a backup, and its users and settings. It reads only as far as it must, and proves nothing.
+pub fn cluster_config<F: File>(file: F, path: &str) -> Result<(Header, Option<ClusterConfig>), OpenError> {
+    let mut reader = SnapshotReader::over(file, path)?;
+    let header = reader.header().clone();
+
+    // Only configurations precede the table.
+    let mut found = None;
+    let mut is_past = false;
+    while !is_past {
+        let at = reader.at();
+        let Some(block) = reader.next_block()? else { break };
+        let read = block.for_each(|item| {
+            is_past |= !matches!(item, ItemRef::Configuration(_));
+            if let ItemRef::ClusterConfig(stored) = item {
+                found = Some(stored.config.clone());
+            }
+            Ok(())
+        });
+        read.map_err(|what| reader.damage(at, what))?;
+    }
+    Ok((header, found))
 }
 
 /// Reads a backup to its end and verifies every checksum, the order and number of its items, and the digest of its
 /// content. Keeps one block in memory.
 pub fn prove<F: File>(file: F, path: &str) -> Result<Proven, OpenError> {
-    prove_with_min_revision(file, path, 0)
+    prove_with(file, path, &Choices::default())
 }
 
-/// Like [`prove`], for a new cluster whose changes all have revisions above `min_revision`.
-pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) -> Result<Proven, OpenError> {
+/// Like [`prove`], for a new cluster with these choices.
+pub fn prove_with<F: File>(file: F, path: &str, choices: &Choices) -> Result<Proven, OpenError> {
     let mut reader = SnapshotReader::over(file, path)?;
     let header = reader.header().clone();
-    let restored = restored(header.summary, min_revision).ok_or_else(|| {
+    let restored = restored(header.summary, choices.min_revision).ok_or_else(|| {
         let what = format!("its revision {} is too high to start a new cluster", header.summary.revision);
         reader.damage(0, what)
     })?;
@@ -71,6 +106,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
     let mut whole = Checker::new(header.summary);
     let mut keys = Checker::new(restored);
     let mut flushed = FlushedKeys::default();
+    let mut cluster_config = None;
     loop {
         let at = reader.at();
         let Some(block) = reader.next_block()? else {
@@ -79,15 +115,29 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
         };
         let checked = block.for_each(|item| {
             flushed.add(item);
-            let among_keys = if item.is_data() { keys.add(item) } else { Ok(()) };
+            let among_keys = match item {
+                ItemRef::ClusterConfig(saved) => {
+                    let chosen = cluster_config.insert(choices.table(saved, &header.summary));
+                    keys.add(ItemRef::ClusterConfig(chosen))
+                }
+                _ if item.is_data() => keys.add(item),
+                _ => Ok(()),
+            };
             whole.add(item).and(among_keys).map_err(|error| error.to_string())
         });
         checked.map_err(|what| reader.damage(at, what))?;
     }
 
+    let mut summary = keys.found(); // `restore-drops-sessions`
+    if let Some(stored) = &cluster_config {
+        let mut digest = Digest::resume(summary.digest);
+        digest.word(of_encoded(stored));
+        summary.digest = digest.value();
+    }
+
     let beginning = Header {
         cluster_id: 0,
-        summary: keys.found(), // `restore-drops-sessions`
+        summary,
         config: 0,
         members: Vec::new(),
         taken_unix_ms: 0,
@@ -97,7 +147,17 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
         bytes: header.summary.bytes - flushed.bytes,
         ..header.summary
     };
-    Ok(Proven { header, unflushed, beginning })
+    Ok(Proven { header, unflushed, beginning, cluster_config })
+}
+
+impl Choices {
+    /// The table of the new cluster, for a backup with this table and summary.
+    fn table(&self, saved: &StoredConfig, summary: &Summary) -> StoredConfig {
+        match &self.cluster_config {
+            Some(chosen) if *chosen != saved.config => StoredConfig::after(Some(saved), summary.slot, chosen.clone()),
+            _ => saved.clone(),
+        }
+    }
 }
 
 /// Counts the flushed keys among the items of a snapshot.
@@ -215,7 +275,9 @@ fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &
         // The callback can only report damage of the backup, so a failure of the writer is passed out in `failed`.
         let mut failed: Option<Failure> = None;
         let given = block.for_each(|item| {
-            if item.is_data() {
+            if let (ItemRef::ClusterConfig(_), Some(chosen)) = (item, &proven.cluster_config) {
+                writer.add(ItemRef::ClusterConfig(chosen));
+            } else if item.is_data() {
                 writer.add(item);
             }
             if writer.room() == 0
@@ -336,7 +398,7 @@ mod tests {
         let restored_with = |min_revision| {
             let open = || disk.open(&snapshot_name(slot)).unwrap();
             let target = SimDisk::new(2);
-            let proven = prove_with_min_revision(open(), "out.snap", min_revision).unwrap();
+            let proven = prove_with(open(), "out.snap", &Choices { min_revision, ..Choices::default() }).unwrap();
             begin_cluster(open(), "out.snap", &proven, &target).unwrap();
             let loading = Loading::begin(&target, &snapshot_name(slot), State::new()).unwrap();
             let (_, restored) = loading.finish().unwrap();

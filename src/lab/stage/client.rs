@@ -81,12 +81,12 @@ impl Stage {
         self.keep_for_contender(request.request as usize, reply);
     }
 
-    /// Does what the gateway does when it loads a users file in which the client may read nothing.
+    /// Does what the gateway does when the client's user loses a right: it closes the connection.
     pub(super) fn forbid_watches(&mut self, id: NodeId) {
-        self.journal_event(id, "loads a users file without the client's right", Tone::Plain);
-        let requests = (0..).zip(&self.requests).filter(|(_, request)| matches!(request.op, RequestOp::Watch { .. }));
-        let watches = requests.map(|(request, _)| RequestId { connection: CLIENT, request }).collect();
-        self.turn(id, vec![Input::ForbidWatches { watches }]);
+        self.journal_event(id, "learns that the client has lost its right", Tone::Plain);
+        if self.nodes[&id].machine.as_ref().is_some_and(|machine| machine.settings().rules.permit_by_present_file) {
+            self.turn(id, vec![Input::ClientGone { connection: CLIENT }]);
+        }
     }
 
     /// The time limit of a new write. The client reads log time only when its last limit has passed.

@@ -1,7 +1,7 @@
 //! Checks the combinations of flags, and fills in the defaults that depend on other flags or on the machine.
 //!
 //! Invariant:
-//! * `password-guards-every-port`: A node with a Redis password or a plaintext Redis port has users, and requires TLS on
+//! * `password-guards-every-port`: A node with a Redis password or a plaintext Redis port requires TLS on
 //!   its other ports. Otherwise a stranger could reach the data through one of them, as a client or as a node.
 
 use super::{Arguments, Initial, TlsChoice, UsageError, password};
@@ -72,14 +72,15 @@ impl Arguments {
         let tls = self.tls(node)?;
         let are_users_turned_off = self.users.as_ref().is_some_and(|given| given.as_os_str() == "off");
         let users = if are_users_turned_off { None } else { self.users };
-        if users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
+        let requires_tls = tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
+        if users.is_some() && !requires_tls {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
         let redis_password = match restart::kept_password() {
             None => password::read(std::env::var_os(password::VARIABLE), self.redis_password_file.as_deref())?,
             kept => kept,
         };
-        if users.is_none() && (self.redis_plaintext || redis_password.is_some()) {
+        if !requires_tls && (self.redis_plaintext || redis_password.is_some()) {
             let given = if self.redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
             return Err(UsageError::OtherPortsOpen { given });
         }

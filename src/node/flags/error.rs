@@ -66,9 +66,9 @@ pub enum UsageError {
     /// `--join` does not say where this node is, and no other flag does.
     #[error("--join needs this node's own address: give --advertise HOST:PORT, or --listen")]
     NoOwnAddress,
-    /// A Redis password or `--redis-plaintext` without `--users`.
+    /// A Redis password or `--redis-plaintext` without required TLS.
     #[error(
-        "{given} needs --users, --tls-cert, --tls-key and --tls-ca, or the other ports stay open to anybody \
+        "{given} needs required TLS (--tls-cert, --tls-key and --tls-ca), or the other ports stay open to anybody \
          (docs/security.md, \"A Redis password without TLS\")"
     )]
     OtherPortsOpen { given: &'static str },

@@ -101,11 +101,11 @@ pub struct Arguments {
     pub redis_keyspace_events: Option<String>,
 
     /// Let Redis and Sentinel clients sign in without TLS. Anyone who can watch the network then sees their passwords and
-    /// data. Needs --users, and all other ports still require TLS
+    /// data. It admits nobody without users, and all other ports still require TLS
     #[arg(long, env = "SYNOD_REDIS_PLAINTEXT", value_parser = BoolishValueParser::new())]
     pub redis_plaintext: bool,
 
-    /// File with a password of your choice, which signs Redis clients in as the user `default` of --users. The variable
+    /// File with a password of your choice, which signs Redis clients in as the user `default`. The variable
     /// SYNOD_REDIS_PASSWORD can hold the password itself instead
     #[arg(long, env = "SYNOD_REDIS_PASSWORD_FILE", value_name = "FILE")]
     pub redis_password_file: Option<PathBuf>,
@@ -227,8 +227,8 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_TLS_MODE", value_name = "MODE", hide_possible_values = true)]
     pub tls_mode: Option<TlsChoice>,
 
-    /// File of users and their rights, managed with `synod user`; needs --tls-mode require. Changes are reloaded within
-    /// 10 s. `off` lets a node that had users start without them [default: no authorization]
+    /// File with the cluster's first users; needs --tls-mode require. Once the cluster keeps its users, `synod user` changes
+    /// them, and the flag can go. `off` lets a node that had such a file start without it before that
     #[arg(long, env = "SYNOD_USERS", value_name = "FILE|off")]
     pub users: Option<PathBuf>,
 

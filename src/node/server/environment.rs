@@ -153,6 +153,10 @@ impl Environment<File> for Server {
 
     fn follow_config(&mut self, stored: Arc<StoredConfig>) {
         self.gateway.on_cluster_config(stored, self.clock);
+        if self.needs_users_file && self.gateway.is_users_file_superseded() {
+            self.needs_users_file = false;
+            crate::secured_directory::forget_users_file(&self.data_dir);
+        }
         self.carry_out_actions();
     }
 

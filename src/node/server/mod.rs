@@ -148,8 +148,8 @@ pub struct Server {
     learners: Vec<NodeId>,
     /// `None`: the node has no users file.
     users: Option<UsersFile>,
-    /// Whether the state has the cluster's table of users and settings.
-    has_table: bool,
+    /// Whether the data directory still demands a users file at the next start.
+    needs_users_file: bool,
     /// SIGHUP asks for the users file to be read again.
     must_take_users: bool,
     /// When the shutdown began.
@@ -245,7 +245,7 @@ impl Server {
             encoded: None,
             learners: Vec::new(),
             users: users_file,
-            has_table: false,
+            needs_users_file: config.users.is_some(),
             must_take_users: false,
             ending_since: None,
             drains_until: None,
@@ -379,6 +379,11 @@ impl Server {
         }
         self.carry_out_actions();
         Ok(())
+    }
+
+    /// Whether the node admits only the users of its file or of the cluster.
+    pub(crate) fn has_users(&self) -> bool {
+        self.gateway.has_users()
     }
 
     /// Passes a changed users file to the gateway.

@@ -58,7 +58,7 @@ impl Replica {
     }
 
     /// The highest possible age of the applied state. `None`: unknown.
-    pub fn age(&mut self, now: Time) -> Option<Duration> {
+    pub fn age(&self, now: Time) -> Option<Duration> {
         match &self.proposer {
             // Once a leader has applied all that phase 1 reported, its state is as recent as its last confirmed round.
             Proposer::Leader(leader) if self.learner.applied() >= leader.phase2.recovery_upto => {

@@ -255,9 +255,12 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
         }
         Frame::ForwardReply(reply) | Frame::Reply(reply) => answer::put_reply(reply, out),
         Frame::Request(request) => command::put_request(request, out),
-        Frame::Debug { line } => {
+        Frame::Debug { line, users_slot } => {
             out.length16(line.len());
             out.slice(line);
+            if *users_slot != Slot::ZERO {
+                users_slot.put(out);
+            }
         }
         Frame::DebugReply { text } => {
             out.length32(text.len());
@@ -304,7 +307,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
         FrameType::Debug => {
             let length = usize::from(from.u16("line length")?);
             let line = take_text(length, DEBUG_LINE_BYTES_MAX, "line length", from)?;
-            Frame::Debug { line }
+            Frame::Debug { line, users_slot: agreement::take_optional(from, take_users_slot)?.unwrap_or_default() }
         }
         FrameType::DebugReply => {
             let length = from.u32("text length")? as usize;

@@ -43,6 +43,8 @@ pub enum Frame {
     Debug {
         /// At most 4 KiB.
         line: Bytes,
+        /// The slot of the users that have admitted the command at the sending node; 0 from a client.
+        users_slot: paxos::Slot,
     },
     /// Between nodes: what the debug port replies to a DEBUG, on the same connection.
     DebugReply {

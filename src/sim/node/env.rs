@@ -467,9 +467,9 @@ impl SimEnvironment {
                         Frame::Subscribers(report) => {
                             gateway.front::<RedisFront>().on_peer_subscribers(from, *report, local);
                         }
-                        Frame::Debug { line } => {
+                        Frame::Debug { line, users_slot } => {
                             self.shared.counts.borrow_mut().mark("questions of peers");
-                            gateway.on_peer_command(connection, request_id, &line, &node, local);
+                            gateway.on_peer_command(connection, request_id, &line, users_slot, &node, local);
                         }
                         Frame::DebugReply { text } => gateway.on_peer_answer(from, request_id, text),
                         frame => inputs.extend(role.peer_input(request_id, frame)),

@@ -41,14 +41,10 @@ fn a_less_secure_node_is_not_added_and_gets_no_data() {
 
     let plain = support::start_cluster(1, &[]);
     assert_refused(&mut operator, &format!("add 2={}", plain.address(1)), "speaks no TLS");
-    for (flags, role, cause) in [
-        (&["--tls-mode=allow"][..], "", "does not require TLS"),
-        (&[], "", "Restart it with --users"),
-        (&[], "--replica", "Restart it with --users"),
-    ] {
-        start_with(&mut operator, flags);
+    for role in ["", "--replica"] {
+        start_with(&mut operator, &["--tls-mode=allow"]);
         let command = format!("add {role} 2=db2:7001");
-        assert_taken_back(&mut operator, &command, "synod members remove 2", cause);
+        assert_taken_back(&mut operator, &command, "synod members remove 2", "does not require TLS");
         operator.wait_for_members(|view| view["complete"] == true && view["members"][1].is_null());
         let status = operator.cluster.status(2).expect("it answers");
         assert_eq!(status["applied"], 0, "{status}");
@@ -58,12 +54,13 @@ fn a_less_secure_node_is_not_added_and_gets_no_data() {
     operator.stop(2);
     operator.run("synod members add --replica 2=db2:7001");
     operator.launch(&[2, 3], &[1, 2, 3]);
-    operator.wait_for_members(|view| view["members"][1]["problem"].to_string().contains("--users"));
+    operator.wait_for_members(|view| view["members"][1]["problem"].to_string().contains("does not require TLS"));
     let undo = "synod members remove 3; synod members add --replica 2=db2:7001 || true";
     assert_taken_back(&mut operator, "replace 2 3=db3:7001", undo, "n3 is less secure");
     operator.wait_for_members(|view| view["members"][1]["id"] == 2 && view["members"][2].is_null());
 
-    start_with(&mut operator, &["--users", &users]);
+    // It needs no users file, because it gets the users from the cluster.
+    start_with(&mut operator, &[]);
     operator.wait_until_ready(2);
 }
 

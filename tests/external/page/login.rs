@@ -5,7 +5,6 @@ use super::keys::{API, click, click_row, rows_are, wait_for_text};
 use super::open;
 use crate::support::run::{Run, synod};
 use crate::support::{TLS, TestCluster, directory, start_default_cluster};
-use rustix::process::Signal;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fs;
@@ -51,11 +50,11 @@ impl Company {
         browser
     }
 
-    /// Runs `synod user`, and has the node read the users file again. Returns the output.
-    fn change_users(&self, line: &str) -> String {
+    /// Runs `synod user`, and applies the file. Returns the output.
+    fn change_users(&mut self, line: &str) -> String {
         let users = self.directory.path().join("users");
-        let output = synod(["user"]).args(line.split(' ')).arg("--users").arg(users).run().ok().stdout;
-        assert!(self.cluster.nodes.signal(1, Signal::HUP));
+        let output = synod(["user"]).args(line.split(' ')).arg("--users").arg(&users).run().ok().stdout;
+        crate::support::secured::apply_users(&mut self.cluster, users);
         output.trim().to_owned()
     }
 }

@@ -306,7 +306,7 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
                 ..Default::default()
             })),
         ),
-        ("debug", 12, Frame::Debug { line: Bytes::from_static(b"json slots 9 1") }),
+        ("debug", 12, Frame::Debug { line: Bytes::from_static(b"json slots 9 1"), users_slot: Slot::ZERO }),
         ("debug-reply", 12, Frame::DebugReply { text: Bytes::from_static(b"{\"last\":8,\"slots\":[]}\nOK\n") }),
         ("snapshot-offer", 0, Frame::Transfer(offer)),
         ("snapshot-ask", 0, Frame::Transfer(ask)),

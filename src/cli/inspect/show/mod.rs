@@ -88,7 +88,7 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             }
             Value::Object(fields)
         }
-        Frame::Debug { line } => text("line", line),
+        Frame::Debug { line, .. } => text("line", line),
         Frame::DebugReply { text: of } => text("text", of),
         Frame::Request(of) => request(of),
         Frame::ForwardReply(of) | Frame::Reply(of) => reply(of),

@@ -16,7 +16,7 @@ use std::ops::Bound;
 use synod_proto::kv::{Action, Range, Txn};
 use synod_proto::wire::{Code, Outcome};
 
-/// The keys that each user in this node's users file may write, by the user's name.
+/// The keys that each user may write, by the user's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WritableKeys(pub BTreeMap<String, Vec<Range>>);
 
@@ -71,8 +71,7 @@ impl WritableKeys {
             if !covers(writable, |start| state.lease_key_from(lease, start)) || !open.clone().all(may_write_open) {
                 // The user may not read that key's name either.
                 let words = format!(
-                    "{name} may not revoke the lease \"{}\": it has a key that {name} may not write, according to the \
-                     leader's users file",
+                    "{name} may not revoke the lease \"{}\": it has a key that {name} may not write",
                     lease[..lease.len().min(128)].escape_ascii()
                 );
                 return Err(refuse(Code::Forbidden, words));

@@ -285,7 +285,7 @@ impl Watches {
     }
 
     /// Ends these watches with this refusal.
-    pub(super) fn refuse(&mut self, watches: Vec<RequestId>, refusal: &Outcome, directives: &mut Vec<Directive>) {
+    fn refuse(&mut self, watches: Vec<RequestId>, refusal: &Outcome, directives: &mut Vec<Directive>) {
         for id in watches {
             self.end(id);
             directives.push(answer(id, refusal.clone()));

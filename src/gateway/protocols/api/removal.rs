@@ -45,7 +45,7 @@ impl Call for DeletePrefix {
         // Rights are prefixes, so this covers all keys. Otherwise a refusal could come after some were deleted.
         if let Err(denied) = facts.context.authorize(Right::Write(&self.prefix)) {
             facts.context.log_denial(&format!("HTTP: {denied}"));
-            return Err(ApiError::of_code(Code::Forbidden, denied.reason));
+            return Err(ApiError::of_code(denied.code, denied.reason));
         }
 
         self.ticket = facts.name.map(|name| match name {

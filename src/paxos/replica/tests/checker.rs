@@ -117,7 +117,7 @@ impl Checker {
 
     /// Checks every kind of read that the node would answer now.
     pub(super) fn check_reads(&self, now: Time, id: u16, nodes: &mut BTreeMap<u16, Node>) {
-        let age = nodes.get_mut(&id).unwrap().replica.age(now);
+        let age = nodes[&id].replica.age(now);
         let replica = &nodes[&id].replica;
         let applied = replica.learner().applied();
         let missed = self.log.get(applied.0 as usize);
