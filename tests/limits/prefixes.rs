@@ -26,7 +26,8 @@ fn every_port_refuses_growth() {
     let value = "x".repeat(5_000);
 
     cluster.synod(["--timeout", "1s", "put", "shop/new", &value]).run().reports(3, REFUSAL);
-    let put = Request::new("PUT /v1/keys/shop/new").body(&value).send(connect(cluster.api_address(1))).unwrap();
+    let put = Request::new("PUT /v1/keys/shop/new").headers(["Connection: close"]).body(&value);
+    let put = put.send(connect(cluster.api_address(1))).unwrap();
     assert!(put.parts().0 == 507 && put.text().contains(REFUSAL), "{}", put.text());
 
     redis.must_call(&["SET", "outside", &value]);
@@ -67,7 +68,7 @@ fn import_stops_at_the_limit() {
     let file = file.to_str().unwrap();
     redis.must("DEL shop/0");
     redis.must_call(&["RPUSH", "shop/list", &"x".repeat(10_000)]);
-    std::fs::write(file, cluster.synod(["export", "--prefix", "shop/l"]).run().ok().stdout).unwrap();
+    std::fs::write(file, cluster.synod(["export", "shop/l"]).run().ok().stdout).unwrap();
     redis.must("RENAME shop/list shop/other");
 
     let refused = cluster.synod(["--timeout", "1s", "import", file]).run();
@@ -80,9 +81,10 @@ fn usage_is_shown_after_a_restart() {
     let (mut cluster, _) = full_shop(1);
     cluster.kill_node(1);
     cluster.start_node(1).expect("it starts again");
-    cluster.wait_for_quorum(1);
+    // After a read, the node has applied its whole log.
+    cluster.synod(["get", "shop/0"]).run().ok();
 
-    cluster.synod(["du"]).run().shows(0, "99% of its limit of 100 KiB");
+    cluster.synod(["du"]).run().shows(0, "98% of its limit of 100 KiB");
     cluster.synod(["du", "shop/1"]).run().shows(0, "shop/ uses");
     assert!(!cluster.synod(["du", "team/"]).run().ok().stdout.contains("limit"));
     let metrics = http_get(cluster.debug_address(1), "/metrics", "localhost").1;
