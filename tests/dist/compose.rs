@@ -214,7 +214,7 @@ fn an_archive_repairs_a_mistake_and_the_loss_of_all_volumes() {
     succeeds(engine.run("chown -R 65532:65532 shipped"));
     fails(engine.run("docker compose up --wait"), "ARCHIVE_DIR has an archive of cluster");
     wait_until("the archiver waits", || engine.running["archive"].container.log().contains("has stalled"));
-    for block in ["salvage the archive's end with Compose", "restore with Compose"] {
+    for block in ["salvage a moment with Compose", "restore with Compose"] {
         succeeds(engine.run(&format!("backup=last.snap\n{}", documented(block))));
     }
     assert!(synod(&mut engine, "export __db5__:queue:").contains(r#"["old"]"#));

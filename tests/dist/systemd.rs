@@ -85,7 +85,6 @@ fn a_secured_cluster_is_founded_once_gets_a_new_ca_grows_and_is_restored() {
     succeeds(site.run(1, documented("take a backup every day")));
     // Shortly after midnight, the timer would take a backup of its own.
     site.machine(1).ok("systemctl is-active synod-backup.timer; systemctl stop synod-backup.timer");
-    succeeds(site.run(1, documented("let the archiver use TLS")));
     succeeds(site.run(1, documented("copy the log continuously")));
     wait_until("the archive is whole", || site.run(1, "synod archive /var/lib/synod-archive --check").0 == 0);
     site.machine(1).ok("systemctl is-active synod-archive; systemctl disable --now synod-archive");

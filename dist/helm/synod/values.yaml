@@ -78,7 +78,8 @@ tls:
 insecure: false
 
 # The cluster's settings (docs/settings.md), as in {evict: [db=1], limit: ["shop/:1GiB"], redis-flush: "off"}. A Job applies
-# those that you have changed, and restarts no node. One that you delete here returns to its default.
+# those that you have changed, and restarts no node. One that you delete here returns to its default. The Job takes back
+# no change by command. With `kubectl apply`, prune old Jobs, or a return to earlier values starts none.
 settings: {}
 
 # Optional: the text of a users file, as in --set-file users=FILE. Without one, manage the users with `synod user`. The file
