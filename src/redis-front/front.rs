@@ -184,8 +184,9 @@ impl Front for RedisFront {
         now: Time,
     ) -> Option<Bytes> {
         let question = Question::parse(line)?;
-        // Nodes exchange claims and scripts for themselves, whatever their clients may do.
-        if is_outdated && !matches!(question, Question::Claims(_) | Question::Script(_)) {
+        // Nodes exchange claims for themselves. The questions whose silence a sender ignores neither show nor change data,
+        // and its client would be told that they have run here.
+        if is_outdated && question.needs_all_answers() && !matches!(question, Question::Claims(_)) {
             return Some(questions::silence(gateway.config.node));
         }
 

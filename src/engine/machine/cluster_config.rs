@@ -14,10 +14,15 @@ use super::admission::availability::not_yet;
 use super::refusals::{refuse, refuse_for};
 use crate::kv::State;
 use std::sync::Arc;
+use std::time::Duration;
+use synod_paxos::time::Time;
 use synod_paxos::{Member, NodeId, Slot};
 use synod_proto::cluster_config::{ClusterConfig, Replacement, StoredConfig};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, RefusalCause, Served};
+
+/// A healthy node applies new users within this time.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 /// The table that the machine's components follow, and how far the gateway has followed it.
 #[derive(Debug, Default)]
@@ -25,6 +30,8 @@ pub(super) struct ConfigInForce {
     stored: Option<Arc<StoredConfig>>,
     /// The slot of the table's users; 0 without a table.
     users_slot: Slot,
+    /// When this node has put those users in force.
+    users_since: Time,
     /// The slot of the users by which the gateway admits requests.
     gateway_users_slot: Slot,
 }
@@ -38,8 +45,11 @@ impl ConfigInForce {
     }
 
     /// Puts a table in force, and returns the one before it.
-    pub(super) fn replace(&mut self, stored: Arc<StoredConfig>) -> Option<Arc<StoredConfig>> {
-        self.users_slot = stored.users_slot;
+    pub(super) fn replace(&mut self, now: Time, stored: Arc<StoredConfig>) -> Option<Arc<StoredConfig>> {
+        if self.users_slot != stored.users_slot {
+            self.users_slot = stored.users_slot;
+            self.users_since = now;
+        }
         self.stored.replace(stored)
     }
 
@@ -62,6 +72,15 @@ impl ConfigInForce {
     #[inline]
     pub(super) fn outdates(&self, admitted_by: Slot) -> bool {
         admitted_by < self.users_slot
+    }
+
+    /// The refusal of such a request. If its node stays behind, as with a disk that hangs, the client must try another one.
+    #[cold]
+    pub(super) fn refuse_outdated(&self, now: Time) -> Outcome {
+        if now.since(self.users_since) < CATCH_UP_TIME {
+            return outdated();
+        }
+        refuse(Code::NoQuorum, "this node is behind, and has yet to apply a change of the users".into())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The flags and the users file from which a cluster creates its table of users and settings.
 //!
 //! `table-is-founded-by-all`: The entry for protocol version 9 carries the first table, which has the leader's own values. So
-//! a leader proposes it only while all voters have its settings, and all connected members its users. Otherwise the choice
+//! a leader proposes it only while all connected members have its settings and its users. Otherwise the choice
 //! of the leader would decide what the cluster keeps.
 //!
 //! Not here: the entry (`upgrade`), and later changes of the table (`cluster_config`).
@@ -82,8 +82,8 @@ impl FoundingValues {
         };
     }
 
-    /// What keeps this node from creating the table. `members` are the connected peers, each with whether it votes.
-    pub(super) fn obstacle(&self, members: &[(NodeId, bool)]) -> Option<String> {
+    /// What keeps this node from creating the table. `members` are the connected peers.
+    pub(super) fn obstacle(&self, members: &[NodeId]) -> Option<String> {
         let Some(own) = self.hashes() else {
             return Some("this node has not read its users file yet".into());
         };
@@ -94,12 +94,12 @@ impl FoundingValues {
         let mut silent = Vec::new();
         let mut other_settings = Vec::new();
         let mut other_users = Vec::new();
-        for &(member, is_voter) in members {
+        for &member in members {
             let Some(hashes) = self.peers.get(&member) else {
                 silent.push(member);
                 continue;
             };
-            if is_voter && hashes.settings != own.settings {
+            if hashes.settings != own.settings {
                 other_settings.push(member);
             }
             if hashes.users != own.users {

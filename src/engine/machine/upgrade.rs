@@ -213,7 +213,7 @@ impl<'a> Upgrade<'a> {
             return None;
         }
         if !self.settings.rules.upgrade_with_all {
-            return self.obstacle_to_table(version, Vec::new());
+            return self.obstacle_to_table(version, &[]);
         }
 
         let current = self.state.configurations().current();
@@ -234,16 +234,16 @@ impl<'a> Upgrade<'a> {
         let membership = self.consensus.replica.membership();
         let members = membership.voters().iter().chain(membership.learners()).copied();
         let peers = members.filter(|node| *node != self.consensus.node && links.version_of(*node).is_some());
-        self.obstacle_to_table(version, peers.map(|node| (node, !is_replica(node))).collect())
+        self.obstacle_to_table(version, &Vec::from_iter(peers))
     }
 
     /// `table-is-founded-by-all`: what prevents the first table, if the entry for `version` carries it. `peers` are the
-    /// connected members, each with whether it is or becomes a voter.
-    fn obstacle_to_table(&self, version: u16, peers: Vec<(NodeId, bool)>) -> Option<String> {
+    /// connected members.
+    fn obstacle_to_table(&self, version: u16, peers: &[NodeId]) -> Option<String> {
         if !brings_table(version, self.state) {
             return None;
         }
-        self.consensus.founding_values.obstacle(&peers)
+        self.consensus.founding_values.obstacle(peers)
     }
 
     /// Whether this node has proposed or accepted a change of the version, and does not know yet whether it is chosen.

@@ -74,7 +74,8 @@ fn judge_unknown(identity: &Identity, needed: Right<'_>) -> Result<(), Denied> {
     if needed == Right::Nothing || has_certificate && Grant::Monitor.permits(needed) {
         return Ok(());
     }
-    Err(Denied::new(NOT_CAUGHT_UP.into()))
+    let advice = if has_certificate { "" } else { "; only a user's certificate can see its status" };
+    Err(Denied::new(format!("{NOT_CAUGHT_UP}{advice}")))
 }
 
 /// Why a node with [`Access::Unknown`] serves no data.

@@ -41,6 +41,8 @@ struct AppliedUsers {
 #[derive(Debug)]
 pub(crate) struct Sources {
     pub(crate) file: Option<LoadedFile>,
+    /// The file has changed under this table, and has not been applied since. Going back to an earlier file is an edit too.
+    is_file_edited: bool,
     /// `None`: the state has no table.
     applied: Option<AppliedUsers>,
     pub(crate) has_been_current: bool,
@@ -77,13 +79,26 @@ impl FromStr for LoadedFile {
 
 impl Sources {
     pub(crate) fn new(file: Option<LoadedFile>) -> Sources {
-        Sources { file, applied: None, has_been_current: false }
+        Sources { file, is_file_edited: false, applied: None, has_been_current: false }
     }
 
     /// Takes the users of a table: their number, their text and their history.
     pub(crate) fn set_table(&mut self, number: Slot, users: &str, history: &str) {
         let table = UserTable::new(users, history);
         self.applied = Some(AppliedUsers { number, table, hash: short_hash(users.as_bytes()) });
+        self.is_file_edited &= !self.is_file_applied();
+    }
+
+    /// Takes a users file that has changed while the node runs.
+    pub(crate) fn set_file(&mut self, file: LoadedFile) {
+        let has_other_users = self.file.as_ref().is_none_or(|before| !before.users.lines().eq(file.users.lines()));
+        self.file = Some(file);
+        self.is_file_edited = (self.is_file_edited || has_other_users && self.table().is_some()) && !self.is_file_applied();
+    }
+
+    fn is_file_applied(&self) -> bool {
+        let (Some(table), Some(file)) = (self.table(), &self.file) else { return false };
+        table.was_applied_last(&file.users) || table.is_in_force(&file.users)
     }
 
     /// The users' number. It is 0 without a table.
@@ -134,14 +149,20 @@ impl Sources {
             return (users, Some(problem.into()));
         }
 
-        let file = match &self.file {
-            Some(file) if !config.is_users_file_initial && !table.knows_file(&file.users) => &file.users,
-            _ => return (users, None),
-        };
+        let Some(LoadedFile { users: file, .. }) = &self.file else { return (users, None) };
+        let is_known = table.knows_file(file) && !self.is_file_edited;
         let Some(users) = users else {
             // Every certificate has all rights elsewhere, so this file only takes rights away.
-            return (Some(file.clone()), Some(unapplied("only this node enforces it")));
+            if !is_known {
+                return (Some(file.clone()), Some(unapplied("only this node enforces it")));
+            }
+            let problem = "--users has no effect, because the cluster has turned its users off, so every certificate has all \
+                           rights: run `synod user apply FILE`, or restart the node without --users";
+            return (None, Some(problem.into()));
         };
+        if is_known || config.is_users_file_initial {
+            return (Some(users), None);
+        }
 
         let withheld = table.withheld_by(file);
         let problem = if withheld.is_empty() {

@@ -216,7 +216,7 @@ impl Users {
         let reason = match self.name_of(identity) {
             Some(name) if self.withheld.contains(name) => format!(
                 "this node refuses {name}, because its users file takes a right or a secret from {name} and was not \
-                 applied: an admin must run `synod user apply`"
+                 applied: an admin must run `synod user apply`, with --as-voter if no admin is left"
             ),
             _ => reason,
         };

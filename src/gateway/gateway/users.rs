@@ -34,7 +34,7 @@ const CURRENT_HEARTBEATS_MAX: u32 = 5;
 impl Gateway {
     /// Takes the node's changed users file.
     pub fn set_users_file(&mut self, file: LoadedFile, now: Time) {
-        self.shared.sources.file = Some(file);
+        self.shared.sources.set_file(file);
         announce_file(&mut self.shared);
         self.follow_sources(now);
     }
@@ -44,7 +44,8 @@ impl Gateway {
         let users_slot = stored.users_slot;
         if users_slot != self.shared.sources.number() {
             // The user of a relayed command is known only to its sender, and a retry would run under the new users.
-            self.close_clients(|_, client| client.remote.is_none() && client.id != OWN_SESSION, now);
+            let is_relayed = |_: &Gateway, client: &Client| client.remote.is_none() && client.id != OWN_SESSION;
+            self.close_clients(is_relayed, "the users have changed while its relayed command ran", now);
         }
 
         self.shared.sources.set_table(users_slot, &stored.config.users, &stored.config.users_history);
@@ -55,6 +56,16 @@ impl Gateway {
     /// What connections must present now. It changes with the users.
     pub fn security(&self) -> Security {
         self.shared.security()
+    }
+
+    /// Whether only users are admitted.
+    pub fn has_users(&self) -> bool {
+        matches!(self.shared.access, Access::Users(_))
+    }
+
+    /// Whether a start without the node's users file would admit nobody whom the node refuses for want of a user.
+    pub fn is_users_file_superseded(&self) -> bool {
+        self.shared.sources.table().is_some_and(|table| table.users().is_some() || !self.has_users())
     }
 
     /// Turns rules off, for a lesson.
@@ -103,21 +114,17 @@ impl Gateway {
 
         let before = std::mem::replace(&mut self.shared.access, access);
         if self.rules.permit_by_present_file {
-            self.close_clients(|gateway, client| gateway.has_lost_access(client, &before), now);
+            let why = "its user was removed, or has lost a right or this secret";
+            self.close_clients(|gateway, client| gateway.has_lost_access(client, &before), why, now);
         }
         announce_rights(&mut self.shared);
     }
 
-    fn close_clients(&mut self, must_close: impl Fn(&Gateway, &Client) -> bool, now: Time) {
+    fn close_clients(&mut self, must_close: impl Fn(&Gateway, &Client) -> bool, why: &str, now: Time) {
         let clients = self.table.sorted().into_iter().map(|connection| &connection.client);
         let closed: Vec<u64> = clients.filter(|client| must_close(self, client)).map(|client| client.id).collect();
         for id in closed {
-            self.drop_client(
-                id,
-                DropReason::Forbidden,
-                "its user was removed, or has lost a right or this secret",
-                now,
-            );
+            self.drop_client(id, DropReason::Forbidden, why, now);
         }
     }
 

@@ -191,6 +191,31 @@ fn unapplied_file_fails_closed() {
 }
 
 #[test]
+fn return_to_an_earlier_file_is_an_edit() {
+    let later = format!("{USERS}later no-secret read\n");
+    let mut users = table(USERS);
+    users.apply(&later, Reuse::Refuse).unwrap();
+    let mut bench = node(Some(&later), &users);
+
+    bench.set_users(USERS);
+    assert_eq!(read(&mut bench, Port::Binary, "later"), "forbidden");
+    bench.set_users(&later);
+    assert_eq!(read(&mut bench, Port::Binary, "later"), "admitted");
+}
+
+#[test]
+fn initial_file_guards_a_cluster_without_users() {
+    let mut bench = node(Some(USERS), &UserTable::default());
+    bench.gateway.configure(|config| config.is_users_file_initial = true);
+    bench.set_table(Slot(6), &UserTable::default());
+    assert_eq!(read_everywhere(&mut bench, "stranger"), STRANGER);
+    assert!(!bench.gateway.is_users_file_superseded());
+
+    bench.set_table(Slot(7), &table(USERS));
+    assert!(bench.gateway.is_users_file_superseded());
+}
+
+#[test]
 fn unapplied_file_is_enforced_in_a_cluster_without_users() {
     let mut bench = node(Some(USERS), &UserTable::default());
     assert_eq!(read_everywhere(&mut bench, "stranger"), STRANGER);

@@ -17,7 +17,7 @@ impl Machine {
 
         self.fit_memory();
         self.applier.on_replaced(&old);
-        self.follow_cluster_config(directives);
+        self.follow_cluster_config(now, directives);
         self.follow_configuration(now, directives);
 
         let earlier = directives.len();
@@ -53,7 +53,7 @@ impl Machine {
                 }
                 Step::Done => return !applier.is_halted(),
             }
-            self.follow_cluster_config(directives);
+            self.follow_cluster_config(now, directives);
             self.follow_configuration(now, directives);
         }
     }

@@ -43,16 +43,16 @@ impl Machine {
     /// Puts the state's table in force, if an entry or a snapshot has changed it. No request or later entry may come
     /// between that change and this call.
     #[inline]
-    pub(super) fn follow_cluster_config(&mut self, directives: &mut Vec<Directive>) {
+    pub(super) fn follow_cluster_config(&mut self, now: Time, directives: &mut Vec<Directive>) {
         if let Some(stored) = self.config.newer(&self.state) {
-            self.put_in_force(Arc::clone(stored), directives);
+            self.put_in_force(now, Arc::clone(stored), directives);
         }
     }
 
     #[inline(never)]
-    fn put_in_force(&mut self, stored: Arc<StoredConfig>, directives: &mut Vec<Directive>) {
+    fn put_in_force(&mut self, now: Time, stored: Arc<StoredConfig>, directives: &mut Vec<Directive>) {
         let has_new_users = stored.users_slot != self.config.users_slot();
-        let before = self.config.replace(Arc::clone(&stored));
+        let before = self.config.replace(now, Arc::clone(&stored));
         self.apply_settings(&stored.config.settings);
 
         if let Some(before) = before {

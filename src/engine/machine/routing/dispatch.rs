@@ -5,12 +5,12 @@ use crate::machine::clients::{Caller, Requester, reply};
 use crate::machine::io::Directive;
 use crate::machine::leadership::Cause;
 use crate::machine::machine::Machine;
-use crate::machine::{cluster_config, members, requests, upgrade};
+use crate::machine::{members, requests, upgrade};
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, NodeId, Slot};
 use synod_proto::kv::Author;
-use synod_proto::wire::{MembersOp, MembersRequest, Outcome, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{MembersOp, MembersRequest, Outcome, Request, RequestOp, Served};
 
 /// A request that a peer has forwarded under its relay number. The fields are those of `Input::Forward`.
 pub(super) struct Forwarded {
@@ -67,13 +67,7 @@ impl Machine {
             RequestOp::ReplyPart { offset } => {
                 return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
             }
-            RequestOp::Watch { .. }
-                if let Requester::Client(id) = requester
-                    && self.config.outdates(users_slot) =>
-            {
-                let reply = Reply { outcome: cluster_config::outdated(), leader: agreement.leader_hint() };
-                return directives.push(Directive::WatchReply { id, reply });
-            }
+            // A watch needs no check of its users: the gateway has closed its connection if they have lost a right.
             RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => {
                 let is_gapless = self.settings.rules.watch_without_gaps;
                 return requests::on_watch(
@@ -96,7 +90,7 @@ impl Machine {
             _ => {}
         }
 
-        if let Err(refusal) = self.prepare_request(&mut request, users_slot, &availability) {
+        if let Err(refusal) = self.prepare_request(now, &mut request, users_slot, &availability) {
             return reply(requester, refusal, &agreement, directives);
         }
 
@@ -129,15 +123,14 @@ impl Machine {
 
     /// Checks that this node serves `request`, and turns a relative time in it into a date.
     #[inline]
-    fn prepare_request(
-        &self,
+    fn prepare_request(&self, now: Time,
         request: &mut Request,
         users_slot: Slot,
         availability: &Availability<'_>,
     ) -> Result<(), Outcome> {
         requests::check(request, availability, self.upgrade_view())?;
         if self.config.outdates(users_slot) {
-            return Err(cluster_config::outdated());
+            return Err(self.config.refuse_outdated(now));
         }
         requests::resolve_date(request, &self.state, &self.consensus)
     }

@@ -56,7 +56,7 @@ impl Machine {
     /// Begins to take part; call once, after the last record.
     pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.standing.started = now;
-        self.follow_cluster_config(directives);
+        self.follow_cluster_config(now, directives);
         self.consensus.end_recovery(now, &self.state, directives);
         self.follow_configuration(now, directives);
         self.consensus.start(now, &self.state, directives);

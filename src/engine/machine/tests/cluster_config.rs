@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use synod_paxos::{EntryKind, Message, NodeId, Slot};
 use synod_proto::cluster_config::{ClusterConfig, ConfigRequest, Replacement, StoredConfig};
-use synod_proto::wire::{Code, Outcome, RefusalCause, RequestOp, Served};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, RefusalCause, RequestOp, Served};
 
 const MOMENT: Duration = Duration::from_millis(120);
 const OLD: u16 = NEWEST - 1;
@@ -187,6 +187,38 @@ fn follower_with_old_users_serves_no_later_state() {
     assert!(is_outdated(&outcome(&mut cluster, stale)));
     let retry = cluster.write(behind, put_of("k", vec![0]));
     assert!(matches!(outcome(&mut cluster, retry), Outcome::Done(_)));
+}
+
+#[test]
+fn follower_that_stays_behind_sends_its_clients_away() {
+    let (mut cluster, leader) = start(NEWEST);
+    let [behind, _] = others(leader);
+    change(&mut cluster, leader, |config| config.users = "a".into());
+    cluster.run(Duration::from_secs(2));
+
+    cluster.holds = Some(Box::new(|_, input| matches!(input, Input::Forward { .. })));
+    let write = cluster.write(behind, put_of("k", vec![0]));
+    cluster.deliver();
+    for (_, input) in &mut cluster.held {
+        let Input::Forward { users_slot, .. } = input else { unreachable!() };
+        *users_slot = Slot::ZERO;
+    }
+    cluster.release();
+    assert!(matches!(outcome(&mut cluster, write), Outcome::NotDone { code: Code::NoQuorum, .. }));
+}
+
+#[test]
+fn members_wait_for_an_open_table() {
+    let (mut cluster, leader) = start(NEWEST);
+    cluster.holds = Some(Box::new(|_, input| matches!(input, Input::Paxos { message: Message::Accept { .. }, .. })));
+    change(&mut cluster, leader, |config| config.users = "a".into());
+    let config = cluster.machine(leader).state().configurations().number();
+    let prefer = MembersRequest { config, op: MembersOp::Prefer(vec![leader]) };
+    let request = cluster.request(leader, RequestOp::Members(prefer.into()));
+    cluster.deliver();
+
+    cluster.release();
+    assert!(matches!(outcome(&mut cluster, request), Outcome::NotDone { code: Code::Busy, .. }));
 }
 
 #[test]
