@@ -2,6 +2,7 @@ package synod
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"net/url"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -129,13 +131,17 @@ func (r *request) write(out *bytes.Buffer, node *url.URL, secret, cluster string
 			out.WriteString(part)
 		}
 	}
-	method := "GET "
+	method := cmp.Or(r.method, "GET")
 	if r.body != nil {
-		method = "POST "
+		method = "POST"
 	}
-	add(method, node.EscapedPath(), r.path)
+	add(method, " ", node.EscapedPath(), r.path)
 	if r.ticket != "" {
-		add("?valid_ms=", strconv.FormatInt(r.validMs, 10))
+		separator := "?"
+		if strings.Contains(r.path, "?") {
+			separator = "&"
+		}
+		add(separator, "valid_ms=", strconv.FormatInt(r.validMs, 10))
 	}
 	add(" HTTP/1.1\r\nHost: ", node.Host, "\r\n")
 	if secret != "" {

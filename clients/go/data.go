@@ -95,7 +95,7 @@ func OpAppend(key, value string) Op {
 	return Op{object{"op": "append"}.with("key", key).with("value", value)}
 }
 
-// Txn atomically runs Then if all conditions hold, and otherwise Else. If a write fails, nothing is changed.
+// Txn atomically runs Then if all conditions hold, and otherwise Else. If an action fails, nothing is changed.
 type Txn struct {
 	If         []Cond
 	Then, Else []Op

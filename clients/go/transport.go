@@ -12,7 +12,8 @@ import (
 
 type request struct {
 	path                    string
-	body                    []byte // nil: the method is GET
+	body                    []byte
+	method                  string // empty: POST with a body, and GET without
 	once                    bool   // the request is a write that must not run twice
 	isStream                bool
 	wantsEmptied            bool          // a watch reports a flush once, in place of a delete for each key

@@ -52,7 +52,7 @@ def scripted(*responses, host=None):
             self.close_connection = data is not None and not data.startswith(b"HTTP/1.1")
             self.wfile.write(data or b"")
 
-        do_GET = do_POST
+        do_GET = do_DELETE = do_POST
 
     # An HTTPServer would look up the name of its address.
     class Server(socketserver.ThreadingTCPServer):

@@ -85,7 +85,7 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
     }
 
     let mut client = global.client()?;
-    let at = match args.at.map(|point| history::revision_of(&mut client, point, false)).transpose() {
+    let at = match args.at.map(|point| history::revision_to_read(&mut client, point)).transpose() {
         Ok(at) => at,
         Err(error) => return show_error(global, error),
     };

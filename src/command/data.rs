@@ -103,8 +103,8 @@ pub enum DataCommand {
     },
     /// Delete keys
     ///
-    /// Exits with 1 if a key is absent, or if you do not confirm --prefix. Deleting a prefix is not atomic: if it is
-    /// interrupted, run it again, or run the `synod undo` that it prints.
+    /// Exits with 1 if a key is absent, or if you do not confirm --prefix. Deleting a prefix is one atomic write, and
+    /// prints the `synod undo` that takes it back.
     #[command(group(ArgGroup::new("removed").required(true).args(["key", "prefix"])))]
     Del {
         /// 1 to 1024 bytes
@@ -116,7 +116,7 @@ pub enum DataCommand {
         /// Print the previous value
         #[arg(long, conflicts_with_all = ["more", "prefix"])]
         prev: bool,
-        /// Delete all keys with this prefix, 1,000 at a time
+        /// Delete all keys with this prefix, atomically
         #[arg(long, value_name = "PREFIX", value_parser = word(), allow_hyphen_values = true)]
         prefix: Option<Bytes>,
         /// With --prefix: do not ask for confirmation
@@ -298,9 +298,9 @@ Each line is a condition or a command:
 
 A VALUE may be quoted as `list` prints it, or span lines within quotes. An unquoted @FILE is the content of that file.
 
-If a write of a key fails, the transaction changes nothing. A failed get, or lease grant, keep-alive or revoke only prints `failed`.
+If a command fails, the transaction changes nothing. But a branch of only renewals, or only revocations, runs each on its own.
 
-Exit code 1 means that the conditions did not hold, or that a write failed.";
+Exit code 1 means that the conditions did not hold, or that a command failed.";
 
 const WATCH_HELP: &str = "\
 Each change is printed as REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>del<tab>KEY.

@@ -222,6 +222,7 @@ fn put_for_a_time(put: Action, test: Option<Test>, prev: bool) -> RequestOp {
         conditions: condition.into_iter().collect(),
         then: shows_previous.then_some(get).into_iter().chain([put]).collect(),
         otherwise: otherwise.into_iter().collect(),
+        is_divisible: false,
     })))
 }
 

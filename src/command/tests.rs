@@ -143,7 +143,7 @@ fn commands_with_one_action_are_transactions() {
     assert_eq!(txn("put k v --ttl 30s"), Txn::of(put.clone()));
     assert_eq!(txn("put k v --ttl 30s --prev").then, [get.clone(), put.clone()]);
     let absent = Condition { key: key("k"), test: Test::Absent };
-    let if_absent = Txn { conditions: vec![absent], then: vec![put], otherwise: vec![get] };
+    let if_absent = Txn { conditions: vec![absent], then: vec![put], otherwise: vec![get], is_divisible: false };
     assert_eq!(txn("put k v --ttl 30s --if-absent"), if_absent);
     let add = |by| Txn::of(Action::Add { key: key("k"), by });
     assert_eq!([txn("incr k"), txn("incr k -5"), txn("incr k 7")], [add(1), add(-5), add(7)]);

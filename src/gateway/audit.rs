@@ -1,7 +1,7 @@
 //! Log lines that say who has deleted a range of keys, and who has stored a backup.
 //!
-//! The protocol has no request that deletes a range. `del --prefix` and the library list the keys and delete
-//! them in transactions, possibly through another node, so such a transaction is recognised by its form.
+//! For a range that is no prefix, and in a cluster of version 8, clients list the keys and delete them in transactions.
+//! Such a transaction is recognised by its form.
 
 use crate::context::Context;
 use synod_command::render::quote;
@@ -45,11 +45,13 @@ pub(crate) fn who(context: &Context<'_>) -> String {
     }
 }
 
-/// Describes the deleted keys, if `op` looks like one batch of a range deletion: a transaction without conditions that
-/// only deletes, at least two keys, in ascending order.
+/// Describes the deleted keys, if `op` deletes a prefix or looks like one batch of a range deletion: a transaction without
+/// conditions that only deletes, at least two keys, in ascending order.
 fn deleted_range(op: &RequestOp) -> Option<String> {
-    let Some(Op::Txn(txn)) = op.write() else {
-        return None;
+    let txn = match op.write()? {
+        Op::DelPrefix { prefix } => return Some(format!("all keys that begin with {}", shown(prefix))),
+        Op::Txn(txn) => txn,
+        _ => return None,
     };
     let [Action::Del { key: first }, .., Action::Del { key: last }] = &txn.then[..] else {
         return None;
@@ -59,18 +61,19 @@ fn deleted_range(op: &RequestOp) -> Option<String> {
         return None;
     }
 
-    let shown = |key: &[u8]| {
-        if key.len() > KEY_BYTES_SHOWN {
-            quote(&key[..KEY_BYTES_SHOWN]) + "…"
-        } else {
-            quote(key)
-        }
-    };
     let prefix = match first.iter().zip(last).take_while(|(a, b)| a == b).count() {
         0 => String::new(),
         common => format!(" that begin with {}", shown(&first[..common])),
     };
     Some(format!("{} keys{prefix}, from {} to {}", txn.then.len(), shown(first), shown(last)))
+}
+
+fn shown(key: &[u8]) -> String {
+    if key.len() > KEY_BYTES_SHOWN {
+        quote(&key[..KEY_BYTES_SHOWN]) + "…"
+    } else {
+        quote(key)
+    }
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ impl Redactor {
 
     pub(crate) fn status(&self, status: &mut Value) {
         status_rights::hide_private(status, self.reads_all_keys(), self.may(Right::Monitor));
+        status_rights::hide_foreign_deletes(status, |range| self.may(Right::ReadRange(range)));
     }
 
     /// Removes from a node's report what the user may not see. Every field is named, so that a new one cannot be

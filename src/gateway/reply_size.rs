@@ -23,7 +23,7 @@ pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
             }
             Subject::Txn(txn) => txn.actions().count() * size_of::<ActionAnswer>(),
             Subject::Session { .. } | Subject::Replies | Subject::Key { .. } | Subject::Collection { .. } => 0,
-            Subject::Program(_) | Subject::Effects(_) => 0,
+            Subject::Prefix(_) | Subject::Program(_) | Subject::Effects(_) => 0,
         },
         RequestOp::Nodes | RequestOp::Init(_) => nodes::LIST_BYTES_MAX,
         RequestOp::ClusterConfig(_) => synod_proto::cluster_config::CONFIG_BYTES_MAX,

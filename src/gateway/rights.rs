@@ -107,7 +107,9 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
             check(Right::Write(key))?;
             source.map_or(Ok(()), |source| check(Right::Write(source)))
         }
-        Subject::Txn(Txn { conditions, then, otherwise }) => {
+        // Rights are prefixes, so the right to write this one covers all of its keys.
+        Subject::Prefix(prefix) => check(Right::Write(prefix)),
+        Subject::Txn(Txn { conditions, then, otherwise, is_divisible: _ }) => {
             // A condition needs the right to read its key, because the answer shows whether it holds.
             for Condition { key, test: _ } in conditions {
                 check(Right::Read(key))?;

@@ -1,5 +1,5 @@
 //! Where the memory is: the sizes of folders and keys in this node's own state, one page at a time. The debug command `du`
-//! and `GET /v1/sizes` return such a page. Nothing is counted ahead, so writes pay nothing for it.
+//! and `GET /v1/sizes` return such a page. Folders are not counted ahead, so writes pay nothing for it.
 //!
 //! The keys of a folder are adjacent, so only the first and the last folder of a page can have keys on other pages. A page
 //! names these two and the largest of the others. From that, a client finds the exact largest folders in constant memory.
@@ -7,7 +7,9 @@
 
 use crate::access::Right;
 use crate::context::Context;
-use crate::views::sizes::{ChangeSum, CollectionSum, KeySize, PrefixSize, SizesView, Sum, group_prefix_bytes};
+use crate::views::sizes::{
+    ChangeSum, CollectionSum, KeySize, LimitSize, PrefixSize, SizesView, Sum, group_prefix_bytes,
+};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::cmp::Reverse;
@@ -107,6 +109,7 @@ impl SizesQuery {
             next: next.map(Vec::from),
             groups,
             example,
+            limits: self.limits(state),
             collections: Some(collections(&keys, state)),
             changes: Some(ChangeSum {
                 history_bytes: keys.iter().map(|key| state.history_cost_bytes(key.stored) as u64).sum(),
@@ -114,6 +117,19 @@ impl SizesQuery {
             }),
             ..SizesView::default()
         }
+    }
+
+    /// The limits that a write below the prefix can meet. Its refusal would show their usage too.
+    fn limits(&self, state: &State) -> Vec<LimitSize> {
+        if !self.start.is_empty() {
+            return Vec::new();
+        }
+        let rows = state.limits().iter().filter(|limited| limited.overlaps(&self.prefix)).map(|limited| LimitSize {
+            scope: limited.limit.scope.to_string(),
+            used_bytes: limited.used_bytes,
+            limit_bytes: limited.limit.bytes,
+        });
+        rows.collect()
     }
 
     /// The groups of the keys in no folder. If there are many, as with random names, also a key from the middle one.

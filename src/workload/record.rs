@@ -208,6 +208,7 @@ fn open_of_write(op: &Op) -> Option<Open> {
             let txn = cas_by_version(key.clone(), *version, value.clone());
             (Function::Txn, Value::Null, forms::of_txn(&txn))
         }
+        Op::DelPrefix { prefix } => (Function::DeletePrefix, Value::Null, value_of(prefix)),
         Op::Txn(txn) => (Function::Txn, Value::Null, forms::of_txn(txn)),
         Op::Open
         | Op::Close
@@ -256,7 +257,8 @@ fn result(open: &Open, served: &Served) -> Value {
         }
         (Function::Range, Answer::Page(page)) if open.argument.get("leases").is_some() => forms::of_leases(page),
         (Function::Range, Answer::Page(page)) => forms::of_page(page),
-        (Function::Range | Function::Watch, _) => Value::Null,
+        (Function::DeletePrefix, Answer::Deleted { keys }) => (*keys).into(),
+        (Function::DeletePrefix | Function::Range | Function::Watch, _) => Value::Null,
     }
 }
 

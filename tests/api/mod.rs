@@ -205,14 +205,14 @@ fn transactions(api: &mut Api<'_>) {
         ],
         "then": [
             { "op": "incr", "key": "stock", "by": -1 }, { "op": "append", "key": "sold", "value": "ab" },
-            { "op": "put", "key": "stock", "value_base64": "MA==", "keep_ttl": true }, { "op": "keep_alive", "lease": "gone" },
+            { "op": "put", "key": "stock", "value_base64": "MA==", "keep_ttl": true },
         ],
         "else": [{ "op": "get", "key": "stock" }, { "op": "delete", "key": "absent" }],
     });
     let first = api.post("/v1/txn", &["Idempotency-Key: sale"], &sale).ok();
     let answers = json!([
         { "answer": "number", "number": 0 }, { "answer": "length", "length": 2 },
-        { "answer": "done" }, { "answer": "failed", "error": "no_lease" },
+        { "answer": "done" },
     ]);
     assert_eq!((&first["held"], &first["answers"]), (&json!(true), &answers));
     assert_eq!(api.post("/v1/txn", &["Idempotency-Key: \"sale\""], &sale).ok(), first);
@@ -247,8 +247,12 @@ fn failed_writes(api: &mut Api<'_>) {
     assert_eq!((&failed.json()["held"], &failed.json()["index"]), (&json!(false), &json!(0)));
     assert_eq!(api.get("/v1/keys/stock").ok()["value"], "0");
 
-    let alone = api.post("/v1/txn", &[], &json!({ "then": [addition] })).ok();
-    assert_eq!(alone["answers"], json!([{ "answer": "failed", "error": "not_a_number" }]));
+    let mut run = |actions: Value| api.post("/v1/txn", &[], &json!({ "then": actions }));
+    let renewal = json!({ "op": "keep_alive", "lease": "gone" });
+    assert_eq!(run(json!([addition])).error(), "409 not_a_number");
+    assert_eq!(run(json!([removal, renewal])).error(), "404 no_lease");
+    assert_eq!(run(json!([renewal])).ok()["answers"], json!([{ "answer": "failed", "error": "no_lease" }]));
+    api.get("/v1/keys/stock").ok();
 }
 
 fn leases(api: &mut Api<'_>) {
@@ -341,9 +345,10 @@ fn whole_prefixes<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {
     );
     resumed.send("GET /v1/watch?prefix=p/&initial", &[&format!("Last-Event-ID: {revision}")], "");
 
-    assert_eq!(api.send("DELETE /v1/keys?prefix=p/", &[], "").ok()["count"], 1500);
+    let [first, repeat] = [(); 2].map(|()| api.send("DELETE /v1/keys?prefix=p/", &["Idempotency-Key: p"], "").ok());
+    assert_eq!((&first["count"], &first), (&json!(1500), &repeat));
     let deleted = watch.changes(2);
-    assert_eq!(Vec::from_iter(deleted.iter().map(|(_, changes)| changes.as_array().unwrap().len())), [1000, 500]);
+    assert_eq!(Vec::from_iter(deleted.iter().map(|(_, changes)| changes.as_array().unwrap().len())), [1024, 476]);
     assert_eq!(resumed.changes(2), deleted);
     assert_eq!(api.send("DELETE /v1/keys?prefix=p/", &[], "").ok()["count"], 0);
     api.get("/v1/keys/p0").ok();

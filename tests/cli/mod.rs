@@ -16,6 +16,7 @@ mod libraries;
 mod lock;
 mod merge;
 mod old_collections;
+mod prefix_deletes;
 #[cfg(target_os = "linux")]
 mod process_1;
 mod ready;

@@ -15,7 +15,8 @@ fn lines(prefix: &str, keys: usize) -> String {
 fn large_delete_is_one_revision_and_no_flush() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS, "--redis-flush", "off"]);
     cluster.synod(["import", "-"]).run_with(lines("a/", 3_000)).ok();
-    let before = cluster.synod(["--output", "json", "put", "b", "1"]).run().json()["revision"].as_u64().expect("a number");
+    let before =
+        cluster.synod(["--output", "json", "put", "b", "1"]).run().json()["revision"].as_u64().expect("a number");
 
     let deleted = cluster.synod(["del", "--prefix", "a/", "--yes"]).run();
     assert_eq!(deleted.reports(0, &format!("synod undo {} --prefix a/", before + 1)).stdout, "removed 3000 keys\n");

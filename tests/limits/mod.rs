@@ -5,6 +5,7 @@ mod cache;
 mod large_values;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod overheads;
+mod prefixes;
 mod quota;
 mod quota_redis;
 mod size_limits;

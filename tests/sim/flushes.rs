@@ -12,7 +12,7 @@ fn flushes_are_atomic_under_faults() {
     }));
     eprintln!("{reached:#?}");
 
-    let events: [fn(&Reached) -> u64; 10] = [
+    let events: [fn(&Reached) -> u64; 12] = [
         |run| run.flushes,
         |run| run.leaders,
         |run| run.writes,
@@ -20,6 +20,8 @@ fn flushes_are_atomic_under_faults() {
         |run| run.small_deletes,
         |run| run.inner_flushes,
         |run| run.large_writes,
+        |run| run.watched_writes,
+        |run| run.watched_ranges,
         |run| run.crashes,
         |run| run.snapshots - run.snapshots_with_deletes,
         |run| run.snapshots_with_deletes,

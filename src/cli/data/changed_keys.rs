@@ -32,8 +32,8 @@ pub(super) fn each_recent_outline(
     span: Span,
     visit: &mut dyn FnMut(Outline<'_>) -> io::Result<()>,
 ) -> Result<(), Error> {
-    each_changed_key(global, client, range, span.after, span.end, &mut |change, _| {
-        visit(Outline { revision: change.revision, key: &change.key, is_removal: change.value.is_none() })
+    each_changed_key(global, client, range, span.after, span.end, &mut |change, write| {
+        visit(Outline { revision: change.revision, key: &change.key, is_removal: change.value.is_none(), write })
     })
 }
 

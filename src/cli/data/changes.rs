@@ -27,6 +27,7 @@ pub(super) struct Outline<'a> {
     pub(super) revision: u64,
     pub(super) key: &'a [u8],
     pub(super) is_removal: bool,
+    pub(super) write: WriteSpan,
 }
 
 /// What a watch with previous values adds.
@@ -54,7 +55,8 @@ impl Change {
     }
 
     pub(super) fn outline(&self) -> Outline<'_> {
-        Outline { revision: self.change.revision, key: &self.change.key, is_removal: self.change.value.is_none() }
+        let KeyChange { revision, key, value } = &self.change;
+        Outline { revision: *revision, key, is_removal: value.is_none(), write: self.write }
     }
 
     fn previous(&self) -> Option<&(Details, Entry)> {

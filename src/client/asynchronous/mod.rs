@@ -149,7 +149,7 @@ impl Client {
         self.send(calls::cas(key.into(), expect, new.into())).await
     }
 
-    /// Runs a transaction: conditions, and one of two lists of actions. If a write of a key fails, that is an error, as
+    /// Runs a transaction: conditions, and one of two lists of actions. If an action fails, that is an error, as
     /// in [`blocking::Client::txn`](crate::blocking::Client::txn).
     pub async fn txn(&self, txn: Txn) -> Result<TxnDone, Error> {
         let writes = KeyWrites::of(&txn);

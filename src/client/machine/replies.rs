@@ -8,7 +8,7 @@ use crate::write_id::WriteId;
 use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done, KeyWrites, Op};
+use synod_proto::kv::{Action, ActionAnswer, Answer, Done, Op};
 use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, RequestOp, Served};
 
 /// Attempts that may follow a leader hint without backoff.
@@ -30,10 +30,10 @@ fn lacks_rollback(op: &RequestOp, served: &Served) -> bool {
         return false;
     };
 
-    answer.answers.len() > 1
-        && answer.answers.iter().any(|action| action.own_error().is_some())
-        && answer.rollback().is_none()
-        && KeyWrites::of(txn).first_failed(answer.held, &answer.answers).is_some()
+    let branch = if answer.held { &txn.then } else { &txn.otherwise };
+    let is_failed_write =
+        |(action, answer): (&Action, &ActionAnswer)| answer.own_error().is_some() && action.writes_key();
+    answer.answers.len() > 1 && branch.iter().zip(&answer.answers).any(is_failed_write) && answer.rollback().is_none()
 }
 
 impl ClientMachine {

@@ -228,6 +228,8 @@ pub struct StatusView {
     pub quota_used_bytes: Option<u64>,
     /// What `quota_used_bytes` will be after `synod finish-upgrade`. Only for users who may read all keys.
     pub quota_upgraded_bytes: Option<u64>,
+    /// The part of `quota_used_bytes` that is cached replies. Only a lowered quota counts it against new data.
+    pub cached_reply_bytes: Option<u64>,
     /// The lowest quota among the voters.
     pub quota_bytes: Option<u64>,
     /// The voter with the lowest quota.
@@ -242,7 +244,7 @@ pub struct StatusView {
     pub evict: Vec<String>,
     /// Keys that the node has evicted as the leader since it started. Only for users who may read all keys.
     pub evicted_keys: Option<u64>,
-    /// The memory use that counts against `memory_limit_bytes`, if the system reports it. Above half of the limit,
+    /// The memory use that counts against `memory_limit_bytes`, if the system reports it. Above a quarter of the limit,
     /// large free blocks of the heap are subtracted.
     pub memory_used_bytes: Option<u64>,
     /// The system's memory limit that the process is closest to. `None`: the system reports no memory use.

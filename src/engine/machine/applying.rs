@@ -191,6 +191,13 @@ impl Applier {
             }
         }
 
+        if let EntryContent::ClusterConfig(config) = &content
+            && let Some(length) = self.work.pause_for_counting(state.keys_to_count(&config.settings))
+            && !clients.runner.pauses.ask(length)
+        {
+            return Ok(self.pause(&consensus.replica));
+        }
+
         // The entry was only peeked at so far, so that a pause would leave it in place. Now it is taken.
         consensus.replica.next_to_apply();
         self.applied_bytes += entry.body.len() as u64;

@@ -3,6 +3,7 @@
 //! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is split
 //! (`chains`).
 
+use super::admission::limits::OpenGrowth;
 use super::admission::quota::QuotaCheck;
 use super::admission::reply_room::ReplyRoom;
 use super::admission::{Admission, Disks};
@@ -16,7 +17,7 @@ use super::io::{Directive, Settings};
 use super::leadership::Leadership;
 use super::log_time::Stamps;
 use crate::kv::State;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Replica};
@@ -29,6 +30,7 @@ pub(super) struct Batcher {
     pub(super) sync_times: SyncTimes,
     /// Writes that were refused at the quota since the start.
     pub(super) quota_refusals: u64,
+    open_growth: RefCell<OpenGrowth>,
     /// See [`Settings`].
     disk_reserve: u64,
     backlog_bytes: usize,
@@ -56,6 +58,7 @@ impl Batcher {
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),
             quota_refusals: 0,
+            open_growth: RefCell::default(),
             disk_reserve: settings.disk_reserve,
             backlog_bytes: settings.backlog_bytes,
             fast_sync: settings.fast_sync,
@@ -134,6 +137,7 @@ impl Batcher {
             disks: Disks::of(replica, self.disk_reserve, terms.data_reserve),
             quota: QuotaCheck { state, limit: terms.quota },
             quota_refusals: Cell::from_mut(&mut self.quota_refusals),
+            open_growth: &self.open_growth,
             relief: clients.writes.evictor.relief(),
             reply_room: terms.reply_room,
             spare_memory: clients.spare_memory,
@@ -175,6 +179,7 @@ impl Batcher {
     ) -> bool {
         let BatchTerms { stamps, rebuilt_bytes_max, entry_bytes, .. } = terms;
         let times = consensus.time.unit_times(stamps);
+        self.open_growth.get_mut().begin_batch(stamps.0.ballot, state.applied());
         let admission = self.admission(&terms, state, &consensus.replica, clients);
         let slot = consensus.replica.first_open();
         let next = NextEntry { slot, stamps, times: &times, state, admission, rebuilt_bytes_max };
@@ -194,6 +199,7 @@ impl Batcher {
         let slot = chains::propose(now, stamps.0.ballot, &mut batch, entry_bytes, consensus, clients);
         consensus.time.on_write_proposed(now, slot, state);
 
+        self.open_growth.get_mut().on_proposed(stamps.0.ballot, slot);
         self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
         // The many clients of this batch need time to send their next writes. The replica must not take that pause for
         // a quiet cluster, in which it sends a heartbeat for each entry.

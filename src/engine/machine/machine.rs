@@ -225,7 +225,8 @@ impl Machine {
             reserve_bytes: self.disk.reserve_bytes,
         };
         // An open table may remove the admin who asks for a change (`admit-by-current-users`).
-        let has_open_change = self.clients.writes.awaits(EntryKind::Config) || self.clients.writes.awaits_version_or_table();
+        let has_open_change =
+            self.clients.writes.awaits(EntryKind::Config) || self.clients.writes.awaits_version_or_table();
         let is_occupied = has_open_change || self.leadership.holds_writes() || self.is_ending();
         Planner { consensus: &self.consensus, state: &self.state, evidence, upgrade: self.upgrade_view(), is_occupied }
     }

@@ -6,7 +6,8 @@
 //!   its leader, or of so many voters that the others are no quorum. A peer's pause ends with its connection. The bounds of
 //!   `uncertain-write-is-decided` use real time.
 //!
-//! A pause is announced for a slow script, for a chain above 6 MiB, and for any entry that may copy more than 128 MB.
+//! A pause is announced for a slow script, for a chain above 6 MiB, for any entry that may copy more than 128 MB, and for
+//! a new limit or cache in a store with more than half a million keys.
 //!
 //! Not here: what an announcement does to elections (`paxos`), and how often slow units may pause (`clients`).
 

@@ -10,6 +10,7 @@ mod eviction;
 mod eviction_races;
 mod flushes;
 mod history;
+mod limits;
 mod log_time;
 mod programs;
 mod quota;

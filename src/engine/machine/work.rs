@@ -15,6 +15,8 @@ const TURN_STEPS: u64 = 1_000_000;
 const BYTES_PER_STEP: u64 = 16;
 /// Steps for a key that changes or expires.
 const KEY_STEPS: u64 = 256;
+/// Steps for a key that is read to count it for a new limit or cache.
+const COUNTED_KEY_STEPS: u64 = 16;
 /// An entry with up to this much work is applied well within an election timeout.
 const UNANNOUNCED_STEPS: u64 = 8 * TURN_STEPS;
 /// The longest pause for one entry. Its estimate counts a string once for each change, so it can be far too high.
@@ -86,7 +88,15 @@ impl WorkMeter {
 
     /// The pause for an entry that may copy this many bytes; `None`: it needs none.
     pub(super) fn pause_for(&self, bytes: usize) -> Option<Duration> {
-        let steps = self.steps_for(bytes as u64);
+        Self::pause_of(self.steps_for(bytes as u64))
+    }
+
+    /// The pause for an entry whose settings need this many keys counted; `None`: it needs none.
+    pub(super) fn pause_for_counting(&self, keys: usize) -> Option<Duration> {
+        Self::pause_of(keys as u64 * COUNTED_KEY_STEPS * self.byte_scale)
+    }
+
+    fn pause_of(steps: u64) -> Option<Duration> {
         (steps > UNANNOUNCED_STEPS).then(|| (time_of(steps) * PAUSE_FACTOR).min(PAUSE_MAX))
     }
 

@@ -135,13 +135,7 @@ pub fn prove_with<F: File>(file: F, path: &str, choices: &Choices) -> Result<Pro
         summary.digest = digest.value();
     }
 
-    let beginning = Header {
-        cluster_id: 0,
-        summary,
-        config: 0,
-        members: Vec::new(),
-        taken_unix_ms: 0,
-    };
+    let beginning = Header { cluster_id: 0, summary, config: 0, members: Vec::new(), taken_unix_ms: 0 };
     let unflushed = Summary {
         keys: header.summary.keys - flushed.keys,
         bytes: header.summary.bytes - flushed.bytes,

@@ -10,7 +10,9 @@
 use crate::kv::author::USER_NAME_BYTES_MAX;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::effect::ELEMENT_BYTES_MAX;
-use crate::kv::item::{ClientHead, CollectionHead, Flush, Item, ItemRef, LeaseHead, Position, SessionHead};
+use crate::kv::item::{
+    ClientHead, CollectionHead, Flush, Item, ItemRef, LeaseHead, Position, PrefixDelete, SessionHead,
+};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, LeaseNumber, Mark, SessionRef, UserNumber};
@@ -36,6 +38,7 @@ const KIND_MARK: u8 = 14;
 const KIND_FLUSH: u8 = 15;
 const KIND_LEASE_WITH_GRACE: u8 = 16;
 const KIND_CLUSTER_CONFIG: u8 = 17;
+const KIND_PREFIX_DELETE: u8 = 18;
 
 /// Upper bound on the bytes of an item: an element, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
@@ -73,6 +76,14 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
         ItemRef::LastChange { unix_ms } => {
             out.u8(KIND_LAST_CHANGE);
             out.u64(unix_ms);
+        }
+        ItemRef::PrefixDelete(delete) => {
+            out.u8(KIND_PREFIX_DELETE);
+            out.length16(delete.prefix.len());
+            out.slice(&delete.prefix);
+            out.u64(delete.revision);
+            out.u64(delete.keys);
+            out.u64(delete.mark.word());
         }
         ItemRef::Flush(flush) => {
             out.u8(KIND_FLUSH);
@@ -175,6 +186,7 @@ pub(crate) fn with_next_item<T>(from: &mut Reader<'_>, give: impl FnOnce(ItemRef
     let configuration: Configuration;
     let stored: StoredConfig;
     let done: Done;
+    let delete: PrefixDelete;
     Ok(give(match from.u8("item kind")? {
         KIND_CONFIGURATION => {
             configuration = Configuration::take(from, "configuration")?;
@@ -191,6 +203,10 @@ pub(crate) fn with_next_item<T>(from: &mut Reader<'_>, give: impl FnOnce(ItemRef
         KIND_OWNER => ItemRef::Owner(UserNumber(from.u16("owner")?)),
         KIND_LAST_CHANGE => ItemRef::LastChange { unix_ms: from.count("last change")? },
         KIND_MARK => ItemRef::Mark(Mark::from_word(from.u64("mark")?)),
+        KIND_PREFIX_DELETE => {
+            delete = take_prefix_delete(from)?;
+            ItemRef::PrefixDelete(&delete)
+        }
         KIND_FLUSH => ItemRef::Flush(Flush {
             db: from.u8("database")?,
             revision: from.count("revision")?,
@@ -279,6 +295,16 @@ fn take_key<'a>(from: &mut Reader<'a>, expires: bool) -> Result<ItemRef<'a>, Dec
     })
 }
 
+fn take_prefix_delete(from: &mut Reader<'_>) -> Result<PrefixDelete, DecodeError> {
+    let length = from.u16("prefix length")?;
+    Ok(PrefixDelete {
+        prefix: from.slice(usize::from(length), "prefix")?.to_vec().into(),
+        revision: from.count("revision")?,
+        keys: from.count("keys")?,
+        mark: Mark::from_word(from.u64("mark")?),
+    })
+}
+
 fn take_client(from: &mut Reader<'_>) -> Result<ClientHead, DecodeError> {
     Ok(ClientHead {
         id: from.u128("client id")?,
@@ -356,6 +382,7 @@ mod tests {
             lease(LeaseNumber::LOADED_MAX),
             Item::LastChange { unix_ms: 7 },
             Item::Flush(Flush { db: 2, revision: 9, previous_revision: 4, keys: 3, mark: Mark::from_word(5) }),
+            Item::PrefixDelete(PrefixDelete { prefix: "a/".into(), revision: 9, keys: 3, mark: Mark::from_word(5) }),
             Item::Mark(Mark::from_word(u64::MAX)),
             Item::Collection {
                 key: b"m".as_slice().into(),

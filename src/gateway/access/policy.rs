@@ -74,7 +74,11 @@ fn judge_unknown(identity: &Identity, needed: Right<'_>) -> Result<(), Denied> {
     if needed == Right::Nothing || has_certificate && Grant::Monitor.permits(needed) {
         return Ok(());
     }
-    let advice = if has_certificate { "" } else { "; only a user's certificate can see its status" };
+    let advice = if has_certificate {
+        ""
+    } else {
+        "; only a user's certificate can see its status"
+    };
     Err(Denied::new(format!("{NOT_CAUGHT_UP}{advice}")))
 }
 

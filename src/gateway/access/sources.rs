@@ -93,7 +93,8 @@ impl Sources {
     pub(crate) fn set_file(&mut self, file: LoadedFile) {
         let has_other_users = self.file.as_ref().is_none_or(|before| !before.users.lines().eq(file.users.lines()));
         self.file = Some(file);
-        self.is_file_edited = (self.is_file_edited || has_other_users && self.table().is_some()) && !self.is_file_applied();
+        self.is_file_edited =
+            (self.is_file_edited || has_other_users && self.table().is_some()) && !self.is_file_applied();
     }
 
     fn is_file_applied(&self) -> bool {

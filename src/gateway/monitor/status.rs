@@ -2,7 +2,9 @@
 
 use crate::faults::{Faults, millis};
 use crate::trace::report::micros;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::time::{Duration, SystemTime};
+use synod_client::status::PrefixDeleteView;
 use synod_client::status::{
     Damage, FlushRevisions, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, StatusView, TlsFailure,
 };
@@ -181,10 +183,12 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.ended_collections_dropped_revision = Some(ended.dropped_revision());
     view.flushes = Some(last_flushes(machine.state()));
     view.flush_revisions = flush_revisions(machine.state());
+    view.prefix_deletes = prefix_deletes(machine.state());
     view.clock_unix_ms = Some(machine.unix_ms());
 
     view.quota_used_bytes = Some(quota.usage);
     view.quota_upgraded_bytes = Some(machine.state().upgraded_usage());
+    view.cached_reply_bytes = Some(machine.state().kept_reply_bytes());
     view.quota_bytes = Some(quota.lowest.0.bytes);
     view.quota_node = Some(quota.lowest.1.0);
     view.quota_lowered = quota.lowest.0.is_lowered;
@@ -211,6 +215,21 @@ pub fn last_flushes(state: &State) -> Vec<LastFlush> {
         row
     });
     rows.collect()
+}
+
+/// The recent deletes of large prefixes, as a status lists them.
+pub fn prefix_deletes(state: &State) -> Vec<PrefixDeleteView> {
+    /// A large history can reach thousands, and a prefix may be long.
+    const FULL_ROWS_MAX: usize = 64;
+
+    let mut rows = Vec::from_iter(state.prefix_deletes().map(|delete| PrefixDeleteView::bare(delete.revision)));
+    for (row, delete) in rows.iter_mut().rev().zip(state.prefix_deletes().rev()).take(FULL_ROWS_MAX) {
+        row.prefix_base64 = Some(BASE64_STANDARD.encode(&delete.prefix));
+        row.keys = Some(delete.keys);
+        row.unix_ms = Some(delete.mark.unix_ms());
+        row.user = state.user_of(delete.mark).map(String::from);
+    }
+    rows
 }
 
 fn flush_revisions(state: &State) -> Vec<FlushRevisions> {

@@ -1,6 +1,8 @@
 //! Who may see each field of a node's status. Only admins see a field that is in none of these lists.
 
 use serde_json::Value;
+use synod_client::status::PrefixDeleteView;
+use synod_proto::kv::Range;
 
 /// Fields that every user may see.
 #[rustfmt::skip]
@@ -20,14 +22,16 @@ const PUBLIC: &[&str] = &[
     "upgrade_obstacle", "upgrade_proposed", "quota_bytes", "quota_node", "quota_lowered", "quota_enforced",
     "own_quota_bytes", "memory_used_bytes", "memory_limit_bytes", "tls_mode", "tls_failures", "certificate_expires",
     "certificate_problem", "plain_links", "plain_clients", "plain_seen_ms", "plain_ports", "users", "flush_revisions",
+    "prefix_deletes",
     "config_slot", "lease_prefix",
 ];
 /// Fields for users who may read all keys, and so could count them anyway.
-const SIZES: [&str; 9] = [
+const SIZES: [&str; 10] = [
     "keys",
     "data_bytes",
     "quota_used_bytes",
     "quota_upgraded_bytes",
+    "cached_reply_bytes",
     "expiring_keys",
     "evict",
     "evicted_keys",
@@ -58,6 +62,17 @@ pub(crate) fn hide_private(status: &mut Value, reads_all_keys: bool, is_monitor:
     });
 }
 
+/// Leaves only the revision of each prefix delete whose keys the user may not all read.
+pub(crate) fn hide_foreign_deletes(status: &mut Value, may_read: impl Fn(&Range) -> bool) {
+    let Some(Value::Array(rows)) = status.get_mut("prefix_deletes") else { return };
+    for row in rows {
+        let delete = serde_json::from_value::<PrefixDeleteView>(row.clone()).unwrap_or_default();
+        if !delete.prefix().is_some_and(|prefix| may_read(&Range::of_prefix(prefix))) {
+            *row = serde_json::json!({ "revision": delete.revision });
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,6 +88,15 @@ mod tests {
         fields.sort_unstable();
         listed.sort_unstable();
         assert_eq!(fields, listed, "decide who may see the new field");
+    }
+
+    #[test]
+    fn foreign_prefix_delete_shows_only_its_revision() {
+        let own = json!({ "revision": 5, "prefix_base64": "YS8=", "keys": 2_000, "user": "ann" });
+        let foreign = json!({ "revision": 9, "prefix_base64": "Yi8=", "keys": 3_000, "user": "bob" });
+        let mut status = json!({ "prefix_deletes": [own, foreign] });
+        hide_foreign_deletes(&mut status, |range| range.start == "a/");
+        assert_eq!(status, json!({ "prefix_deletes": [own, { "revision": 9 }] }));
     }
 
     #[test]

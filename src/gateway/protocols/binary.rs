@@ -46,6 +46,7 @@ struct BinarySession {
     version_zero: VersionZeroCas,
     /// The client would refuse a tagged field.
     speaks_version_8: bool,
+    rollbacks: version_8::Rollbacks,
     /// Bytes of a refused request that have yet to be dropped.
     unwanted_bytes: usize,
 }
@@ -64,6 +65,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         has_transfer: false,
         version_zero: VersionZeroCas::default(),
         speaks_version_8: !Capability::TaggedFields.is_in(hello.version_max),
+        rollbacks: version_8::Rollbacks::default(),
         unwanted_bytes: 0,
     })
 }
@@ -172,6 +174,7 @@ impl ProtocolSession for BinarySession {
             self.pages.swap_remove(place);
         }
         if self.speaks_version_8 {
+            self.rollbacks.on_reply(request, &mut reply.outcome);
             version_8::write_outcome(&mut reply.outcome);
         }
 
@@ -184,7 +187,11 @@ impl ProtocolSession for BinarySession {
         self.backlog.push_back((request, reply));
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
+        if self.speaks_version_8 {
+            version_8::write_outcome(&mut reply.outcome);
+        }
+
         match reply.outcome {
             // Treat a refusal as an ordinary reply, which counts towards the client's limits. Otherwise a client could
             // pile up refusals by sending forbidden watches.
@@ -310,6 +317,9 @@ impl BinarySession {
         }
 
         self.version_zero.on_request(id, &mut request);
+        if self.speaks_version_8 {
+            self.rollbacks.on_request(id, &request.op);
+        }
         translate_leader_load(context, &mut request.op);
 
         let mut bytes = expected_bytes(&request.op, Some(node.machine.state()));

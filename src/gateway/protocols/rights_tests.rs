@@ -62,7 +62,8 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
         Some(Op::Open) => Op::Close,
         Some(Op::Close) => Op::Put { key, value, if_absent: false, want_previous },
         Some(Op::Put { .. }) => Op::Del { key, want_previous },
-        Some(Op::Del { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
+        Some(Op::Del { .. }) => Op::DelPrefix { prefix: key },
+        Some(Op::DelPrefix { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
         Some(Op::Cas { .. }) => Op::Settle,
         Some(Op::Settle) => Op::Release,
         Some(Op::Release) => Op::Txn(Box::default()),
@@ -182,6 +183,7 @@ fn changes_keys(op: &RequestOp) -> bool {
         | Op::Del { .. }
         | Op::Cas { .. }
         | Op::Release
+        | Op::DelPrefix { .. }
         | Op::Load(_)
         | Op::LeaderLoad(_)
         | Op::Program(_)

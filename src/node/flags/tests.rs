@@ -121,7 +121,10 @@ fn bad_combinations_are_named_in_one_line() {
         (&["--id", "1", "--cluster", THREE, "--redis-advertise", "db1:7201"], "--redis-advertise needs --redis-listen"),
         (&["--id", "1"], "--join is missing"),
         (&["--id", "1", "--cluster", THREE, "--tls-mode", "off", "--tls-ca", "ca"], "off and --tls-ca are mutually"),
-        (&["--id", "1", "--cluster", THREE, "--users", "off", "--redis-plaintext"], "--redis-plaintext needs required TLS"),
+        (
+            &["--id", "1", "--cluster", THREE, "--users", "off", "--redis-plaintext"],
+            "--redis-plaintext needs required TLS",
+        ),
         (&["--id", "1", "--cluster", THREE, "--users", "u"], "--users needs --tls-cert"),
         (&[&["--id", "1", "--cluster", THREE, "--users", "u"], &TLS[..]].concat(), "--users needs --tls-mode require"),
         (&["--id", "1", "--cluster", THREE, "--acceptor-failures", "mtbf=1s"], "mttr is missing"),

@@ -155,7 +155,7 @@ impl Environment<File> for Server {
         self.gateway.on_cluster_config(stored, self.clock);
         if self.needs_users_file && self.gateway.is_users_file_superseded() {
             self.needs_users_file = false;
-            crate::secured_directory::forget_users_file(&self.data_dir);
+            crate::secured_directory::forget_users_file(&self.config.data_dir);
         }
         self.carry_out_actions();
     }

@@ -32,6 +32,9 @@ pub struct Txn<B = Bytes> {
     pub then: Vec<Action<B>>,
     /// Run if they do not.
     pub otherwise: Vec<Action<B>>,
+    /// Version 9: the actions are independent, and share a transaction only for speed. They still run as one, but an undo may
+    /// take back any key without the others.
+    pub is_divisible: bool,
 }
 
 /// One condition of a transaction.
@@ -254,7 +257,7 @@ impl<B> Test<B> {
 
 impl<B> Default for Txn<B> {
     fn default() -> Txn<B> {
-        Txn { conditions: Vec::new(), then: Vec::new(), otherwise: Vec::new() }
+        Txn { conditions: Vec::new(), then: Vec::new(), otherwise: Vec::new(), is_divisible: false }
     }
 }
 
@@ -337,7 +340,12 @@ impl<B> Txn<B> {
             | Action::Attach { .. } => Capability::Leases,
         });
 
-        tests.chain(actions).fold(Capability::Transactions, Capability::max)
+        let form = if self.is_divisible {
+            Capability::ContinuedRevisions
+        } else {
+            Capability::Transactions
+        };
+        tests.chain(actions).fold(form, Capability::max)
     }
 }
 

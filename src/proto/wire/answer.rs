@@ -54,6 +54,7 @@ const ANSWER_VERSION: u8 = 11;
 const ANSWER_PROGRAM: u8 = 12;
 const ANSWER_REPLY_LOST: u8 = 13;
 const ANSWER_ELEMENTS: u8 = 14;
+const ANSWER_DELETED: u8 = 16;
 
 /// Bytes of the shortest entry of a page.
 const ENTRY_BYTES_MIN: usize = 2 + 8 + 8 + 4 + 1;
@@ -318,6 +319,10 @@ pub fn put_answer(answer: &Answer, out: &mut Writer<'_>) {
             out.u8(ANSWER_PROGRAM);
             put_value(reply, out);
         }
+        Answer::Deleted { keys } => {
+            out.u8(ANSWER_DELETED);
+            out.u64(*keys);
+        }
         Answer::ReplyLost => out.u8(ANSWER_REPLY_LOST),
         Answer::Version(version) => {
             out.u8(ANSWER_VERSION);
@@ -340,6 +345,7 @@ pub fn take_answer(from: &mut Reader<'_>) -> Result<Answer, DecodeError> {
         ANSWER_PAGE => Answer::Page(take_page(from)?.into()),
         ANSWER_NEVER => Answer::Never,
         ANSWER_PROGRAM => Answer::Program(take_value(from, "reply")?),
+        ANSWER_DELETED => Answer::Deleted { keys: from.count("keys")? },
         ANSWER_REPLY_LOST => Answer::ReplyLost,
         ANSWER_ELEMENTS => Answer::Elements(take_element_page(from)?.into()),
         ANSWER_VERSION => Answer::Version(from.u16("version")?),

@@ -649,6 +649,7 @@ mod tests {
         let effects = crate::kv::effect::Effects {
             base: Slot(1),
             is_conditional: false,
+            is_divisible: false,
             may_touch_strings: writer.may_touch_strings(),
             encoded: writer.finish(),
             reply: Some(":1".into()),

@@ -38,6 +38,7 @@ const OP_SETTLE: u8 = 7;
 /// Only in a batch.
 const OP_EFFECTS: u8 = 8;
 const OP_LOAD: u8 = 9;
+const OP_DEL_PREFIX: u8 = 11;
 /// Added to the op of a client of version 2.
 const OP_OF_CLIENT: u8 = 0x80;
 // Ops of requests that are not proposed, so they never occur in a batch.
@@ -99,6 +100,7 @@ pub(super) fn encoded_bytes(op: &Op) -> usize {
             Op::Effects(effects) => effects.encoded_bytes(),
             Op::Put { key, value, .. } => 1 + 2 + key.len() + 4 + value.len(),
             Op::Del { key, .. } => 1 + 2 + key.len(),
+            Op::DelPrefix { prefix } => 2 + prefix.len(),
             Op::Cas { key, expect, value, .. } => {
                 let expect = match expect {
                     Expect::Value(old) => 4 + old.len(),
@@ -259,6 +261,10 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
             out.u8(flags(*want_previous));
             put_key(key, out);
         }
+        Op::DelPrefix { prefix } => {
+            out.u8(bit | OP_DEL_PREFIX);
+            put_key(prefix, out);
+        }
         Op::Cas { key, expect, value, want_previous } => {
             out.u8(bit | OP_CAS);
             out.u8(flags(*want_previous));
@@ -308,6 +314,7 @@ fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<
         OP_CLOSE if !is_of_client => Op::Close,
         OP_TXN if is_of_client => Op::Txn(Box::new(take_txn(from)?)),
         OP_LOAD if is_of_client => Op::Load(Box::new(take_load(from)?)),
+        OP_DEL_PREFIX if is_of_client => Op::DelPrefix { prefix: take_key(from)? },
         OP_SETTLE if is_of_client => Op::Settle,
         OP_PUT => {
             let flags = take_flags(from, FLAG_WANT_PREVIOUS | FLAG_IF_ABSENT)?;

@@ -23,6 +23,7 @@ const TAG_EVENT: u8 = 10;
 const TAG_SHARD_PUBLISH: u8 = 11;
 const TAG_SET_KIND: u8 = 12;
 const TAG_FLUSH: u8 = 13;
+const TAG_FLUSH_RECORD: u8 = 14;
 
 /// Space for the effects of most commands, so that their buffer is allocated once.
 const TYPICAL_BYTES: usize = 512;
@@ -109,6 +110,7 @@ impl EffectWriter {
             | Effect::SetKind { .. }
             | Effect::Cut { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Event { .. } => 0,
         };
         if bytes > LARGE_BYTES {
@@ -153,6 +155,11 @@ impl EffectWriter {
                 put_value(message, &mut out);
             }
             Effect::Event { key, code } => self.begin(TAG_EVENT, key).u8(code),
+            Effect::FlushRecord { databases } => {
+                let mut out = Writer::new(&mut self.bytes);
+                out.u8(TAG_FLUSH_RECORD);
+                out.u16(databases);
+            }
             Effect::Flush { databases } => {
                 let mut out = Writer::new(&mut self.bytes);
                 out.u8(TAG_FLUSH);
@@ -197,7 +204,7 @@ impl<'a> EffectReader<'a> {
         let tag = from.u8("effect")?;
 
         // An empty key stands for the key of the previous effect. Published messages and flushes have no key.
-        if !matches!(tag, TAG_PUBLISH | TAG_SHARD_PUBLISH | TAG_FLUSH)
+        if !matches!(tag, TAG_PUBLISH | TAG_SHARD_PUBLISH | TAG_FLUSH | TAG_FLUSH_RECORD)
             && let key @ [_, ..] = take_key::<&[u8]>(from)?
         {
             self.last_key = key;
@@ -231,6 +238,7 @@ impl<'a> EffectReader<'a> {
                 checked(tag, effect)
             }
             TAG_EVENT => checked(tag, Effect::Event { key, code: from.u8("event")? }),
+            TAG_FLUSH_RECORD => Ok(Effect::FlushRecord { databases: from.u16("databases")? }),
             TAG_FLUSH => Ok(Effect::Flush { databases: from.u16("databases")? }),
             byte => Err(DecodeError::Unknown { field: "effect", byte }),
         }

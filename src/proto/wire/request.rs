@@ -512,6 +512,8 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
             }
             check_count("bytes of elements", bytes, ELEMENTS_BYTES_MAX)
         }
+        Subject::Prefix(prefix) if prefix.is_empty() => Ok(()),
+        Subject::Prefix(prefix) => check_key(prefix),
         Subject::Txn(txn) => check_txn(txn),
         Subject::Program(program) => check_program(program),
         Subject::Effects(_) => Err((Code::BadRequest, "only a leader creates effects".into())),

@@ -3,11 +3,51 @@
 //! They refuse a tagged field. So a sender moves each meaning into the field in which they look for it, and a receiver moves
 //! it back. No other code knows these spellings.
 
-use super::{Outcome, Progress, QuotaLimit, RefusalCause, Served};
+use super::{Code, Outcome, Progress, QuotaLimit, RefusalCause, RequestOp, Served};
+use crate::kv::txn::tolerates_failures;
+use crate::kv::{Action, Answer, Done, Op, Txn};
+use std::collections::BTreeMap;
 use synod_paxos::NodeId;
 
 /// The lowest byte of a quota that was lowered.
 const LOWERED_MARK: u64 = 0x4d;
+
+/// The open transactions of one client that a `get` or an action on a lease can roll back. A client of 0.14.0 would take that
+/// rollback for a success, because it looks only for a failed write of a key. So it gets a refusal instead.
+#[derive(Debug, Default)]
+pub struct Rollbacks {
+    /// By the id of the request.
+    open: BTreeMap<u64, Box<Txn>>,
+}
+
+impl Rollbacks {
+    /// The client sends a request.
+    pub fn on_request(&mut self, id: u64, op: &RequestOp) {
+        let is_affected = |branch: &[Action]| {
+            branch.len() > 1 && !branch.iter().all(Action::writes_key) && !tolerates_failures(branch)
+        };
+        if let Some(Op::Txn(txn)) = op.write()
+            && txn.may_write()
+            && (is_affected(&txn.then) || is_affected(&txn.otherwise))
+        {
+            self.open.insert(id, txn.clone());
+        }
+    }
+
+    /// The request is answered.
+    pub fn on_reply(&mut self, id: u64, outcome: &mut Outcome) {
+        let Some(txn) = self.open.remove(&id) else { return };
+        let Outcome::Done(Served::Done(Done { answer: Answer::Txn(answer), .. })) = &*outcome else { return };
+        let Some((index, error)) = answer.rollback() else { return };
+
+        let branch = if answer.held { &txn.then } else { &txn.otherwise };
+        if branch.get(index).is_some_and(|action| !action.writes_key()) {
+            let name = if answer.held { "then" } else { "else" };
+            let detail = format!("{name}[{index}] failed: {error}; the transaction changed nothing");
+            *outcome = Outcome::NotDone { code: Code::Refused, cause: None, retry_after_ms: 0, detail };
+        }
+    }
+}
 
 /// Moves the cause of a refusal into its detail. The changes of a watch lose their writes, which version 8 cannot name.
 pub fn write_outcome(outcome: &mut Outcome) {
@@ -97,6 +137,25 @@ fn has_mark(quota_bytes: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rollback_is_a_refusal_unless_a_write_has_caused_it() {
+        use crate::kv::{ActionAnswer, ActionError, TxnAnswer};
+
+        let is_refused = |errors: [ActionError; 2]| {
+            let txn = Txn::default().then([Action::keep_alive("l"), Action::attach("k", "m")]);
+            let mut rollbacks = Rollbacks::default();
+            rollbacks.on_request(7, &RequestOp::Write(Op::Txn(Box::new(txn))));
+
+            let answer = Answer::Txn(TxnAnswer { held: true, answers: errors.map(ActionAnswer::Failed).into() });
+            let mut outcome = Outcome::Done(Served::Done(Done { slot: Default::default(), revision: 1, answer }));
+            rollbacks.on_reply(7, &mut outcome);
+            assert!(rollbacks.open.is_empty());
+            matches!(outcome, Outcome::NotDone { code: Code::Refused, .. })
+        };
+        assert!(is_refused([ActionError::NoLease, ActionError::RolledBack]));
+        assert!(!is_refused([ActionError::RolledBack, ActionError::NoLease]));
+    }
 
     #[test]
     fn cause_survives_any_detail() {

@@ -9,6 +9,7 @@
 mod actions;
 mod effects;
 mod elements;
+mod emptied;
 mod flushes;
 mod leases;
 mod loads;
@@ -29,6 +30,8 @@ use synod_proto::kv::{Answer, ChangeCause, Command, Done, EntryContent, Expect, 
 
 /// An entry expires at most this many keys. The keys of leases count too, but no run has that many.
 const EXPIRED_KEYS_MAX: usize = 500;
+/// A program, a flush or a prefix delete changes at most this many keys in one revision.
+const REVISION_KEYS_MAX: usize = 1_024;
 
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +66,8 @@ pub(super) struct Expected {
     former_collections: BTreeMap<(Bytes, u64), Item>,
     /// The key that changed, or the keys, at each revision, with the new value.
     pub(super) changes: Vec<(u64, Bytes, Option<NewValue>)>,
+    /// The first and the last revision of each program that has taken several.
+    pub(super) large_writes: Vec<(u64, u64)>,
     /// Revision and log time after each slot; the first is slot 1.
     slots: Vec<(u64, LogTime)>,
     slot: Slot,
@@ -165,6 +170,7 @@ impl Expected {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
             Op::Settle | Op::Release => Answer::Never,
             Op::Program(_) | Op::LeaderLoad(_) => unreachable!("no entry has a program"),
+            Op::DelPrefix { prefix } => return self.delete_prefix(prefix, later),
             Op::Load(load) => self.load(load),
             Op::Effects(effects) => self.effects(effects, later),
             Op::Txn(txn) => Answer::Txn(self.txn(txn)),

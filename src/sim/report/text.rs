@@ -26,6 +26,7 @@ pub fn of_op(op: &Op) -> String {
     match op {
         Op::Open | Op::Close => format!("{} session", op.name()),
         Op::Settle | Op::Release => "settle".into(),
+        Op::DelPrefix { prefix } => format!("del --prefix {}", text(prefix)),
         Op::Program(program) => of_program(program),
         Op::Effects(effects) => of_effects(effects),
         Op::Load(load) => format!("load {}", text(&load.key)),
@@ -179,6 +180,7 @@ fn of_effects(effects: &Effects) -> String {
             Effect::Cut { key, .. } => ("cut", key),
             Effect::Publish { channel, .. } | Effect::ShardPublish { channel, .. } => ("publish", channel),
             Effect::Flush { databases } => return Some(format!("flush {databases:#x}")),
+            Effect::FlushRecord { databases } => return Some(format!("record flush {databases:#x}")),
             Effect::Event { .. } => return None,
         };
         Some(format!("{name} {}", key.escape_ascii()))

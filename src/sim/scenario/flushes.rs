@@ -42,6 +42,10 @@ pub struct Reached {
     pub inner_flushes: u64,
     /// Writes of several revisions.
     pub large_writes: u64,
+    /// Lists of a watch with a write of several revisions, at any time.
+    pub watched_writes: u64,
+    /// Emptied ranges that a watch was told of.
+    pub watched_ranges: u64,
     /// Nodes that have lost power.
     pub crashes: u64,
     /// Snapshots from which a node has started.
@@ -97,7 +101,7 @@ struct Run {
 /// # Panics
 /// If any other invariant is violated.
 pub fn run(seed: u64) -> Result<Reached, Violation> {
-    let mut scenario = Scenario::new([3, 3, 3, 3, 3, 3, 5, 1][seed as usize % 8], seed);
+    let mut scenario = Scenario::with_watchers([3, 3, 3, 3, 3, 3, 5, 1][seed as usize % 8], seed, 2);
     scenario.use_real_limits();
     scenario.set_segment_bytes(1 << 20);
     scenario.set_latency(MS / 10, MS);
@@ -119,6 +123,8 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
         small_deletes: met.small_deletes,
         inner_flushes: met.inner_flushes,
         large_writes: met.large_writes,
+        watched_writes: run.scenario.count("large writes watched"),
+        watched_ranges: run.scenario.count("emptied ranges watched"),
         ..run.reached
     })
 }

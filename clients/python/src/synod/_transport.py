@@ -340,7 +340,8 @@ def in_form(form: Form, plain: Message, ticket: Ticket | None, deadline: float) 
         return plain
     text, sent = ticket
     # Every attempt must name the same limit, which counts from when the ticket was issued.
-    path = f"{plain.path}?valid_ms={int((deadline - sent + 1) * 1000)}"
+    separator = "&" if "?" in plain.path else "?"
+    path = f"{plain.path}{separator}valid_ms={int((deadline - sent + 1) * 1000)}"
     return Message(plain.method, path, f"{plain.headers}Synod-Ticket: {text}\r\n", plain.body)
 
 

@@ -32,7 +32,9 @@ impl LimitGrowth {
     pub(crate) fn of(op: &Op, state: &State) -> LimitGrowth {
         let overheads = state.overheads();
         let (key, is_replaced) = match (op.describe(), op) {
-            (Subject::Txn(txn), _) => return Self::of_branch(&txn.then, state).max(Self::of_branch(&txn.otherwise, state)),
+            (Subject::Txn(txn), _) => {
+                return Self::of_branch(&txn.then, state).max(Self::of_branch(&txn.otherwise, state));
+            }
             (Subject::Key { key, .. }, _) => (key, true),
             (_, Op::Load(load)) => (&load.key, load.continues.is_none()),
             _ => return LimitGrowth::default(),
@@ -125,6 +127,10 @@ impl Projected {
     }
 
     fn usage(self, overheads: Overheads) -> u64 {
-        if self.bytes > 0 && self.has_ttl { self.bytes + overheads.ttl } else { self.bytes }
+        if self.bytes > 0 && self.has_ttl {
+            self.bytes + overheads.ttl
+        } else {
+            self.bytes
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! What a write takes from the cluster, estimated before it is proposed. Applying an entry never uses these numbers.
 //!
 //! * `usage`: the memory that the quota counts, and the most that a write can add to it. `overheads`: its figures.
-//! * `unloaded`: the usage of stored data that is not loaded yet.
+//! * `unloaded`: the usage of stored data that is not loaded yet. `limit_growth`: what a write adds below each limit.
 //! * `open_values`: how long values may become through writes that are not applied yet.
 //! * `replaced`: the keys that such writes may remove or replace.
 //! * `footprint`: the memory that a write needs until it is applied. `work`: the bytes that applying it will copy.
@@ -9,6 +9,7 @@
 //! Not here: whether the cluster has that much (`machine::admission`).
 
 pub(super) mod footprint;
+pub(super) mod limit_growth;
 pub(super) mod open_values;
 pub(super) mod overheads;
 pub(super) mod replaced;

@@ -125,11 +125,6 @@ impl Recorded {
         self.has_expired
     }
 
-    /// Whether it removed a key that a flush had already made absent.
-    pub(in crate::kv) fn was_flushed(&self) -> bool {
-        self.flushed_after().is_some()
-    }
-
     /// The revision before the flush that had made the removed key absent; `None`: no flush had.
     pub(crate) fn flushed_after(&self) -> Option<u64> {
         let NewValue::Flushed { after } = self.value else { return None };

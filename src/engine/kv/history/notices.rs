@@ -80,6 +80,7 @@ impl Notices {
             | Effect::Create { .. }
             | Effect::SetKind { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. } => return,
         };

@@ -25,6 +25,8 @@ pub(in crate::kv) struct Changed {
     pub(in crate::kv) place: Place,
     /// Its base slot before this unit.
     pub(super) base_slot_before: Slot,
+    /// Its usage before this unit, bytes.
+    pub(super) usage_before: u64,
 }
 
 #[derive(Debug)]

@@ -8,6 +8,7 @@
 //! reply more than the node that runs it can.
 
 use crate::kv::clients::replies::REPLY_OVERHEAD_BYTES;
+use crate::kv::cost::limit_growth::LimitGrowth;
 use crate::kv::cost::{COMMAND_HEAD_BYTES, WriteCost};
 use crate::kv::programs::interface::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
 use synod_paxos::NodeId;
@@ -99,11 +100,14 @@ impl UnitMemory {
     }
 }
 
+/// Measures what the current unit adds below each limit, and gives the allowance of its commands.
+pub(crate) type UnitGrowth<'a> = &'a dyn Fn() -> (LimitGrowth, Allowance);
+
 /// The space that the leader still has for a program, in the entry and under its other limits.
 #[derive(Clone, Copy)]
 pub(crate) struct EntryRoom<'a> {
     /// Decides whether the program may have this cost.
-    pub(crate) admit: &'a dyn Fn(WriteCost, Allowance) -> Result<(), Stop>,
+    pub(crate) admit: &'a dyn Fn(WriteCost, Allowance, UnitGrowth<'_>) -> Result<(), Stop>,
     /// Decides whether it may have a reply that is held outside the replicated state.
     pub(crate) admit_large_reply: &'a dyn Fn() -> Result<(), Stop>,
     /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`](crate::kv::UNIT_BYTES_MAX).
@@ -154,7 +158,12 @@ impl EntryRoom<'_> {
 
     /// Decides whether the current unit may end, that is, whether the leader has space for its effects and its reply.
     /// `Stop::Later` means that it must wait for an entry of its own, or for its turn to use a chain of entries.
-    pub(super) fn check(&self, progress: ProgramSoFar, limits: &UnitLimits) -> Result<(), Stop> {
+    pub(super) fn check(
+        &self,
+        progress: ProgramSoFar,
+        growth: UnitGrowth<'_>,
+        limits: &UnitLimits,
+    ) -> Result<(), Stop> {
         let ProgramSoFar { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
@@ -177,7 +186,7 @@ impl EntryRoom<'_> {
                 reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
                 ..WriteCost::default()
             };
-            return (self.admit)(cost, progress.allowance.max(progress.least_allowance()));
+            return (self.admit)(cost, progress.allowance.max(progress.least_allowance()), growth);
         }
 
         // The unit removes data, and its reply would not be logged. So it may not end here

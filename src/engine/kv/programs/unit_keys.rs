@@ -8,6 +8,7 @@
 use super::journal::{Changed, Replaced};
 use super::overlay::{Overlay, Pending, Undo};
 use crate::kv::collection::tree::{Element, PATH_BYTES, Touched, Tree};
+use crate::kv::cost::limit_growth::LimitGrowth;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
@@ -153,6 +154,18 @@ impl<'a> UnitKeys<'a> {
         after.saturating_sub(self.usage_before)
     }
 
+    /// [`UnitKeys::growth`] below each limit.
+    pub(super) fn limit_growth(&self) -> LimitGrowth {
+        let overheads = self.state.overheads();
+        let mut growth = LimitGrowth::default();
+        for changed in &self.overlay.journal.keys {
+            let (key, pending) = self.overlay.keys.at(changed.place);
+            let usage = |draft: &Draft| overheads.key_usage(key, draft.value(), draft.lifetime.is_some());
+            growth.note(self.state, key, changed.usage_before, pending.draft.as_ref().map_or(0, usage));
+        }
+        growth
+    }
+
     /// Whether all of this unit's [`UnitKeys::growth`] comes from keys that have got their first TTL.
     #[inline]
     pub(super) fn has_added_only_ttls(&self, growth: u64) -> bool {
@@ -205,7 +218,7 @@ impl<'a> UnitKeys<'a> {
 
         // The key that was added last has the last place, so removing it moves no other.
         let mut removed_from = Place::MAX;
-        while let Some(Changed { place, base_slot_before }) = journal.keys.pop() {
+        while let Some(Changed { place, base_slot_before, .. }) = journal.keys.pop() {
             let pending = keys.at_mut(place);
             pending.base_slot = base_slot_before;
             pending.undo = None;
@@ -226,29 +239,31 @@ impl<'a> UnitKeys<'a> {
         let store = self.state.store();
         let overheads = self.state.overheads();
         let mut count = |found: Option<Found<'_>>| {
-            let Some(found) = found.filter(|found| !found.is_due(self.absent_by)) else { return };
+            let Some(found) = found.filter(|found| !found.is_due(self.absent_by)) else { return 0 };
             // A lease counts like a TTL here, which takes less. So replacing it by one is no growth.
             let is_expiring = found.deadline.is_some();
-            self.usage_before += overheads.key_usage(key, found.value, is_expiring);
+            let usage = overheads.key_usage(key, found.value, is_expiring);
+            self.usage_before += usage;
             self.expiring_before += u64::from(is_expiring);
+            usage
         };
         if let Some(place) = place {
             let pending = self.overlay.keys.at_mut(place);
             if pending.undo.is_none() {
                 pending.undo = Some(Undo::ByElement);
-                self.overlay.journal.keys.push(Changed { place, base_slot_before: pending.base_slot });
-                count(pending.draft.as_ref().map(|draft| draft.found(store.leases())));
+                let usage_before = count(pending.draft.as_ref().map(|draft| draft.found(store.leases())));
+                self.overlay.journal.keys.push(Changed { place, base_slot_before: pending.base_slot, usage_before });
             }
             return place;
         }
         let stored = store.get(key);
-        count(stored.map(|stored| store.found(stored)));
+        let usage_before = count(stored.map(|stored| store.found(stored)));
         let mut draft = if is_replaced { None } else { stored.map(Draft::of) };
         let is_resting = draft.as_mut().and_then(Draft::collection).is_some();
         let pending = Pending { draft, slot: None, base_slot: Slot::ZERO, is_resting, undo: Some(Undo::Whole) };
         let place = self.overlay.keys.insert(key, pending);
         self.overlay.resting.extend(is_resting.then_some(place));
-        self.overlay.journal.keys.push(Changed { place, base_slot_before: Slot::ZERO });
+        self.overlay.journal.keys.push(Changed { place, base_slot_before: Slot::ZERO, usage_before });
         place
     }
 

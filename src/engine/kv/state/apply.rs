@@ -177,6 +177,7 @@ impl State {
             takes_large_values: self.has(Capability::LargeValues),
             keeps_unread_values: self.has(Capability::UnreadValues),
             has_whole_txns: self.has(Capability::WholeTransactions),
+            has_strict_txns: self.has(Capability::StrictTransactions),
         };
 
         let mut index = 0;

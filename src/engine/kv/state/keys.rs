@@ -3,7 +3,7 @@
 use super::{PREFETCHED_COMMANDS, State};
 use crate::kv::collection::HoldsCollection;
 use crate::kv::collection::field_ttls::FieldTtls;
-use crate::kv::data::item::Flush;
+use crate::kv::data::item::{Flush, PrefixDelete};
 use crate::kv::data::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
@@ -54,6 +54,7 @@ impl State {
     pub(crate) fn would_remove(&self, op: &Op) -> bool {
         let txn = match op {
             Op::Del { key, .. } => return self.store.get(key).is_some(),
+            Op::DelPrefix { prefix } => return self.store.has_more_keys_than(prefix, 0),
             Op::Txn(txn) => txn,
             _ => return false,
         };
@@ -154,6 +155,16 @@ impl State {
     /// For each such database, the revisions before its flushes, newest first. They include all that the history reaches.
     pub fn flush_revisions(&self) -> impl Iterator<Item = (u8, impl Iterator<Item = u64>)> {
         self.store.flushes.recent().map(|(db, revisions)| (db, revisions.iter().rev().copied()))
+    }
+
+    /// The large prefix deletes, oldest first. They include all that are unfinished, and all that the history reaches.
+    pub fn prefix_deletes(&self) -> impl DoubleEndedIterator<Item = &PrefixDelete> {
+        self.store.flushes.deletes_since(0)
+    }
+
+    /// Whether a large prefix delete must wait for others to finish.
+    pub(crate) fn has_too_many_prefix_deletes(&self) -> bool {
+        !self.store.flushes.has_space_for_delete()
     }
 
     /// The number of keys that are flushed or due at `now`, or `limit` if there are more.

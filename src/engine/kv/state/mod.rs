@@ -30,6 +30,7 @@ use crate::kv::digest::Digest;
 use crate::kv::history::changes::Recorded;
 use crate::kv::history::notices::{Notice, Notices};
 use crate::kv::store::cache_usage::CacheUsage;
+use crate::kv::store::limit_usage::Limited;
 use crate::kv::store::{Store, Work};
 use bytes::Bytes;
 use chain::Chain;
@@ -39,7 +40,7 @@ use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_proto::cluster_config::StoredConfig;
+use synod_proto::cluster_config::{ClusterSettings, Limit, StoredConfig};
 use synod_proto::kv::command::{Answer, Done, Grace};
 use synod_proto::versions::Capability;
 
@@ -146,6 +147,7 @@ impl State {
     fn set_cluster_config(&mut self, stored: Arc<StoredConfig>) {
         // The item begins with its kind and two slots.
         self.cluster_config_bytes = 1 + 2 * 8 + stored.config.encode().len() as u64;
+        self.store.set_limits(&stored.config.settings.limits);
         self.cluster_config = Some(stored);
     }
 
@@ -213,6 +215,11 @@ impl State {
     /// The lowest revision for which [`State::changes_after`] has an answer.
     pub(crate) fn changes_known_after(&self) -> u64 {
         self.store.recent.complete_after()
+    }
+
+    /// Sets the memory that the searches of reads at old revisions may borrow.
+    pub(crate) fn set_search_room(&mut self, bytes: usize) {
+        self.store.history.search_room_bytes = Some(bytes);
     }
 
     /// Sets the memory for old values, which is none at first.
@@ -324,6 +331,27 @@ impl State {
     /// See [`Store::set_cache`].
     pub(crate) fn set_cache(&mut self, prefixes: Vec<Vec<u8>>) {
         self.store.set_cache(prefixes);
+    }
+
+    /// The limited prefixes and databases with their usage, in the order of their keys.
+    #[inline]
+    pub fn limits(&self) -> &[Limited] {
+        self.store.limits().all()
+    }
+
+    /// The most keys that must be read to count the cache and the limits of these settings.
+    pub(crate) fn keys_to_count(&self, settings: &ClusterSettings) -> usize {
+        let is_counted = |limit: &Limit| self.limits().iter().any(|limited| limited.limit.scope == limit.scope);
+        let has_new_limit = !settings.limits.iter().all(is_counted);
+        let has_same_cache = self.cluster_config().is_some_and(|stored| stored.config.settings.evict == settings.evict);
+        let has_new_cache = !has_same_cache && !settings.evict.is_empty();
+        self.keys() * (usize::from(has_new_limit) + usize::from(has_new_cache))
+    }
+
+    /// Sets limits that the table does not have.
+    #[cfg(test)]
+    pub(crate) fn set_limits(&mut self, limits: &[Limit]) {
+        self.store.set_limits(limits);
     }
 
     /// The keys of each database. Due keys count until an entry has removed them, but flushed keys do not.

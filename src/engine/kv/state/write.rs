@@ -48,6 +48,7 @@ impl State {
             }
             (Op::Close, _) => Applied::Refused(Refusal::SessionExpired),
             (Op::Effects(effects), _) => self.run_effects(command, later, author, effects, at, clock),
+            (Op::DelPrefix { prefix }, _) => return self.delete_prefix(command, later, author, prefix, at, clock),
             (Op::Program(_) | Op::LeaderLoad(_), _) => unreachable!("no entry decodes to a program"),
             _ => return self.write(command, author, at, clock),
         };
@@ -112,6 +113,7 @@ impl State {
                 | Effect::SetKind { .. }
                 | Effect::Insert { .. }
                 | Effect::Cut { .. }
+                | Effect::FlushRecord { .. }
                 | Effect::Event { .. } => {}
             }
             self.notices.push(at.slot, *effect);
@@ -119,7 +121,7 @@ impl State {
 
         // A stored log from before version 6 replays without this guard.
         let guards_fields = effects.is_conditional && Capability::Redis8.is_in(self.version);
-        let latest = self.store.apply_effects(noted, clock.log_time, guards_fields);
+        let latest = self.store.apply_effects(noted, clock.log_time, guards_fields, effects.is_divisible);
         // The program is conditional, so a key that it gives a TTL may be a lock. The timeline must know that deadline.
         if effects.is_conditional
             && let Some(latest) = latest
@@ -141,6 +143,39 @@ impl State {
             self.digest.command(command);
         }
         Applied::Done(done)
+    }
+
+    /// Runs a prefix delete in the steps of [`State::write`]. It then removes those of its keys that the `later` commands of
+    /// the entry would meet (`flushed-keys-go-in-steps`).
+    #[cold]
+    fn delete_prefix<B: AsRef<[u8]>>(
+        &mut self,
+        command: &Command<B>,
+        later: &[Command<B>],
+        author: UserNumber,
+        prefix: &B,
+        at: Position,
+        clock: Clock,
+    ) -> (Applied, Option<Refusal>) {
+        let client = match admit(&mut self.sessions, &mut self.clients, command, author, at, clock, self.rules) {
+            Ok(client) => client,
+            Err(not_run) => return not_run,
+        };
+        let deletion = match self.store.decide_prefix_delete(prefix.as_ref(), clock.log_time) {
+            Ok(deletion) => deletion,
+            Err(refusal) => return (Applied::Refused(refusal), None),
+        };
+
+        let keys = deletion.present_keys;
+        let revision = self.store.revision() + u64::from(keys > 0);
+        let done = Done { slot: at.slot, revision, answer: Answer::Deleted { keys } };
+        if let Err(refusal) = client.keep(command.number, &done) {
+            return (Applied::Refused(refusal), None);
+        }
+
+        self.store.commit_prefix_delete(deletion);
+        self.store.remove_flushed_used_by(later, self.revision_max);
+        (Applied::Done(done), None)
     }
 
     /// Runs a native write: admits it, decides its answer, caches the reply, and only then commits the
@@ -176,7 +211,12 @@ impl State {
         }
 
         let guards_keys = has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty());
+        let first_revision = self.store.revision() + 1;
         change.commit(&mut self.store, &mut self.timeline, clock, guards_keys);
+        if matches!(&command.op, Op::Txn(txn) if txn.is_divisible) {
+            self.store.end_write(first_revision, true);
+        }
+
         let revision = self.store.revision();
         assert!(done.revision == revision, "answers-fit-slot: answered revision {}, made {revision}", done.revision);
         (Applied::Done(done), None)
@@ -297,6 +337,7 @@ fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, d
         }
         Subject::Session { .. }
         | Subject::Replies
+        | Subject::Prefix(_)
         | Subject::Key { .. }
         | Subject::Collection { .. }
         | Subject::Program(_) => {}

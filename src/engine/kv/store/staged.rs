@@ -55,8 +55,14 @@ impl Store {
         // Consecutive insertions into one collection are applied together. Their key is encoded once, so it is the same slice.
         let mut run = SmallVec::<Element<'_>, 8>::new();
         let mut run_key: &[u8] = b"";
+        let mut flushed_databases = 0;
         for effect in effects {
-            let Some(key) = effect.changed_key() else { continue };
+            let Some(key) = effect.changed_key() else {
+                if let Effect::FlushRecord { databases } = effect {
+                    flushed_databases |= databases;
+                }
+                continue;
+            };
             match effect {
                 Effect::Insert { subkey, value, .. }
                     if std::ptr::eq(key, run_key) && run.len() < draft::RUN_LEN_MAX =>
@@ -72,6 +78,7 @@ impl Store {
             }
         }
         draft::insert_all(run_key, &run, &mut staged);
+        let flushes = (flushed_databases != 0).then(|| self.flushes_of(flushed_databases));
 
         // Commit the final value of each key. A revision has a bounded size, so a program may take several.
         let first_revision = self.revision + 1;
@@ -107,6 +114,10 @@ impl Store {
             self.recent.note_program();
             index += 1;
             bytes += size;
+        }
+
+        if let Some(flushes) = flushes {
+            self.record_flushes(flushes);
         }
 
         keys.shrink(KEPT_KEYS);

@@ -38,6 +38,9 @@ pub(in crate::machine) fn refused<B>(refusal: Refusal, command: &Command<B>, sta
         // The leader ran the program on a predicted state. That prediction was wrong, so the effects did not apply
         // (`effects-need-their-base`).
         Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
+        Refusal::Busy if matches!(command.op, Op::DelPrefix { .. }) && state.has_too_many_prefix_deletes() => {
+            (Code::Busy, "too many large prefix deletes are still removing their keys".into())
+        }
         // The table of clients has space, so what is full is this client's own share of cached replies.
         Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => {
             return refuse_for(

@@ -207,7 +207,7 @@ impl Admission<'_> {
             // A delete may need a session, and its client may have to ask what became of it.
             Op::Open | Op::Close | Op::Settle => Allowance::Removal,
             op if state.would_remove(op) || state.keeps_no_reply_for(command) => Allowance::Removal,
-            Op::Del { .. } => Allowance::LogOnly,
+            Op::Del { .. } | Op::DelPrefix { .. } => Allowance::LogOnly,
             Op::Txn(txn) if !txn.adds_data() && !txn.actions().any(sets_ttl) => Allowance::LogOnly,
             _ => allowance,
         }

@@ -34,7 +34,8 @@ use super::attempt::Attempt;
 use super::runner::{Call, End, Runner};
 use crate::kv::effect::{EFFECTS_BYTES_MAX, Effects};
 use crate::kv::{
-    COMMAND_HEAD_BYTES, Command, EntryRoom, Op, Overlay, State, Terms, UNIT_BYTES_MAX, UnitTimes, WriteCost, Writer,
+    COMMAND_HEAD_BYTES, Command, EntryRoom, Op, Overlay, State, Terms, UNIT_BYTES_MAX, UnitGrowth, UnitTimes,
+    WriteCost, Writer,
 };
 use crate::machine::admission::{Admission, Shortage, places};
 use crate::machine::log_time::Stamps;
@@ -240,8 +241,8 @@ impl Programs {
         // was refused, which decides below what becomes of the write.
         let admitted = Cell::new(WriteCost::default());
         let shortage = Cell::new(None);
-        let admit = |cost, allowance| {
-            let checked = next.admission.check(command, cost, allowance, before);
+        let admit = |cost, allowance, growth: UnitGrowth<'_>| {
+            let checked = next.admission.check_growing(command, cost, allowance, before, growth);
             checked.inspect_err(|refused| shortage.set(Some(refused.clone())))?;
             admitted.set(admitted.get().max(cost));
             Ok(())

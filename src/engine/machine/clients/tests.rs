@@ -115,6 +115,7 @@ impl Node {
                 disks: Disks::of(&replica, 0, 0),
                 quota: QuotaCheck { state, limit },
                 quota_refusals: &Default::default(),
+                open_growth: &Default::default(),
                 relief: crate::machine::admission::Relief::Off,
                 reply_room: ReplyRoom::new(limit.0, limit.0.bytes, u64::MAX),
                 spare_memory: UnitMemory::UNLIMITED,

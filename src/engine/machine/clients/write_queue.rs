@@ -248,6 +248,7 @@ fn op_bytes(op: &Op) -> usize {
             key.len() + value.map_or(0, Bytes::len) + expected.map_or(0, Bytes::len)
         }
         Subject::Collection { key, elements, .. } => key.len() + elements_bytes(elements) + size_of_val(elements),
+        Subject::Prefix(prefix) => prefix.len(),
         Subject::Txn(txn) => txn.memory_bytes(),
         Subject::Program(program) => program.len(),
         Subject::Effects(effects) => effects.encoded_bytes(),

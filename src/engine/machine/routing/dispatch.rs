@@ -123,7 +123,9 @@ impl Machine {
 
     /// Checks that this node serves `request`, and turns a relative time in it into a date.
     #[inline]
-    fn prepare_request(&self, now: Time,
+    fn prepare_request(
+        &self,
+        now: Time,
         request: &mut Request,
         users_slot: Slot,
         availability: &Availability<'_>,

@@ -67,7 +67,7 @@ fn a_leader_sends_a_window_of_parts_and_no_program_runs_until_the_last_is_applie
 }
 
 /// The longest pause that each node announces from now on, milliseconds.
-fn record_pauses(cluster: &mut Cluster) -> Rc<RefCell<BTreeMap<NodeId, u32>>> {
+pub(super) fn record_pauses(cluster: &mut Cluster) -> Rc<RefCell<BTreeMap<NodeId, u32>>> {
     let pauses = Rc::new(RefCell::new(BTreeMap::new()));
     let seen = pauses.clone();
     cluster.holds = Some(Box::new(move |_, input| {

@@ -14,6 +14,7 @@ use crate::trace::report::micros;
 use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Seconds, Timed};
 use std::time::{Duration, UNIX_EPOCH};
 use synod_engine::env::StorageStatus;
+use synod_engine::kv::Limited;
 use synod_engine::machine::{Machine, Status};
 use synod_paxos::Ballot;
 use synod_proto::wire::Code;
@@ -202,6 +203,10 @@ pub(super) const METRICS: &[Metric] = &[
         "The lowest memory quota of a voter. Writes that would exceed it are refused."),
     Scraped("synod_quota_lowered", |now| now.status.quota.lowest.0.is_lowered.into(),
         "1 if that voter has lowered its quota, because its real memory cannot hold the configured one."),
+    Labelled("synod_limit_used_bytes", "scope", |now| by_limit(now, |limited| limited.used_bytes),
+        "Memory of the keys in each limited prefix or database."),
+    Labelled("synod_limit_bytes", "scope", |now| by_limit(now, |limited| limited.limit.bytes),
+        "The limit of each prefix or database. Writes that would exceed it are refused."),
     Scraped("synod_oldest_revision", |now| now.machine.state().oldest_revision(),
         "Lowest revision that this node can show."),
     Scraped("synod_history_used_bytes", |now| now.machine.state().history_bytes() as u64,
@@ -297,6 +302,10 @@ fn connections(now: &Observation<'_>) -> Rows {
 
 fn plain_connections(now: &Observation<'_>) -> Rows {
     rows([("client", now.security.plain_clients as u64), ("peer", now.security.plain_links as u64)])
+}
+
+fn by_limit(now: &Observation<'_>, read: fn(&Limited) -> u64) -> Rows {
+    now.machine.state().limits().iter().map(|limited| (limited.limit.scope.to_string(), read(limited))).collect()
 }
 
 fn certificate_expiry(now: &Observation<'_>) -> u64 {

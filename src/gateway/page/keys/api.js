@@ -95,9 +95,10 @@ const ACTION_ERRORS = {
 /** Runs an action on a key if the test holds. Returns the key's new version. Otherwise it throws the error `unmet`. */
 async function changeKey(key, test, action, unmet = "the key has changed.") {
   const key_base64 = btoa(key);
-  const { held, answers, revision } = await post("/txn", { if: [{ key_base64, ...test }], then: [{ key_base64, ...action }] });
-  const error = answers[0]?.error;
-  if (error || !held) throw new Error(held ? (ACTION_ERRORS[error] ?? error) : unmet);
+  const { held, revision } = await post("/txn", { if: [{ key_base64, ...test }], then: [{ key_base64, ...action }] }).catch((error) => {
+    throw error.code in ACTION_ERRORS ? new Error(ACTION_ERRORS[error.code]) : error;
+  });
+  if (!held) throw new Error(unmet);
   return revision;
 }
 

@@ -55,7 +55,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::new("PUT", "/v1/leases/{id}", &[], leases::keep_alive),
     Route::new("DELETE", "/v1/leases/{id}", &[], leases::revoke),
     Route::new("POST", "/v1/locks/{name}", &[], locks::lock).with(Content::Json),
-    Route::new("DELETE", "/v1/keys", &["prefix", "all"], removal::delete),
+    Route::new("DELETE", "/v1/keys", &["prefix", "all", "valid_ms"], removal::delete),
     Route::new("GET", "/v1/members", &[], members::list),
     Route::new("GET", "/v1/elements", &["key", "start", "limit", "at"], elements::elements),
     Route::new("GET", "/v1/sizes", &["prefix", "start", "limit"], sizes::sizes),

@@ -71,7 +71,7 @@ fn the_routes_are_those_of_the_openapi_file() {
         };
         assert_eq!(names("query"), route.parameters.iter().map(|it| it.to_string()).collect(), "{path}");
         assert_eq!(names("header").contains("If-Match"), route.is_conditional, "{path}");
-        let is_one_write = route.method != "GET" && !matches!(path, "/v1/keys" | "/v1/locks/{name}");
+        let is_one_write = route.method != "GET" && path != "/v1/locks/{name}";
         assert_eq!(names("header").contains("Idempotency-Key"), is_one_write, "{path}");
         assert_eq!(operation["requestBody"].is_null(), route.content == Content::Nothing, "{path}");
     }
@@ -101,7 +101,6 @@ fn a_bad_request_is_told_its_cause_and_reaches_no_machine() {
         (get("/v1/watch?key=k&initial&after=1"), 400, "initial cannot be combined"),
         (request("DELETE /v1/keys?prefix=", "", ""), 400, "a prefix that is not empty"),
         (request("DELETE /v1/keys?prefix=a&all", "", ""), 400, "give either"),
-        (request("DELETE /v1/keys?prefix=a", "Idempotency-Key: 1\r\n", ""), 400, "takes no Idempotency-Key"),
         (lock("", "{}"), 400, "1 to 996 bytes"),
         (lock(&"n".repeat(997), "{}"), 400, "1 to 996 bytes"),
         (lock("a", r#"{"lease":"lock/ab/1"}"#), 400, "with the prefix lock/a/"),

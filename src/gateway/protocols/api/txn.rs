@@ -112,6 +112,7 @@ pub(super) fn parse(body: &[u8]) -> Result<Txn, ApiError> {
         conditions: convert("if", body.r#if, ConditionBody::into_condition)?,
         then: convert("then", body.then, ActionBody::into_action)?,
         otherwise: convert("else", body.r#else, ActionBody::into_action)?,
+        is_divisible: false,
     })
 }
 

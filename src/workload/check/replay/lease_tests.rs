@@ -337,7 +337,8 @@ impl Clients {
             value: change.to_bytes(),
         });
         self.watched = self.state.revision();
-        let list = KeyChanges { revision: self.watched, age_ms: 0, changes: changes.collect() };
+        let list =
+            KeyChanges { revision: self.watched, age_ms: 0, changes: changes.collect(), ..KeyChanges::default() };
         self.record(&RequestOp::Watch { range, after }, Served::Changes(list));
     }
 

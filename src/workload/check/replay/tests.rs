@@ -45,11 +45,16 @@ struct Clients {
     recorder: Recorder,
 }
 
-/// The store of every second seed rolls transactions back.
+/// The store of every second seed rolls transactions back, and half of those delete prefixes.
 fn empty_store(seed: u64) -> State {
     let mut state = State::new();
     if seed % 2 == 1 {
-        let upgrade = EntryContent::<Bytes>::Version(Capability::WholeTransactions.version(), None);
+        let capability = if seed % 4 == 1 {
+            Capability::WholeTransactions
+        } else {
+            Capability::PrefixDeletes
+        };
+        let upgrade = EntryContent::<Bytes>::Version(capability.version(), None);
         state.apply_entry(Slot(1), LogTime(1), &upgrade, &mut Vec::new());
     }
     state
@@ -164,6 +169,9 @@ impl Clients {
             4 => Op::Put { key, value, if_absent: false, want_previous },
             5 => Op::Cas { key, expect: Expect::Value(self.value()), value, want_previous },
             6 => return RequestOp::Query(self.query()),
+            7 if Capability::PrefixDeletes.is_in(self.state.version()) => {
+                Op::DelPrefix { prefix: key.slice(..self.random.usize(0..=key.len())) }
+            }
             _ => Op::Txn(Box::new(self.txn())),
         })
     }
@@ -309,6 +317,54 @@ fn a_correct_store_passes_whatever_its_clients_do() {
     }
 }
 
+/// One client deletes a large prefix twice, writes some of its keys in between, and watches all of it.
+fn history_of_large_deletes() -> History {
+    let mut state = empty_store(3);
+    let mut recorder = Recorder::new(None, true).unwrap();
+    let puts =
+        |first: usize| Txn::default().then((first..first + 1_000).map(|key| Action::put(format!("k{key}"), "1")));
+    let delete = |prefix: &'static str| RequestOp::Write(Op::DelPrefix { prefix: prefix.into() });
+
+    let mut ops = Vec::from_iter([0, 1_000, 2_000].map(|first| RequestOp::Write(Op::Txn(Box::new(puts(first))))));
+    ops.extend([delete("k"), RequestOp::Get { key: "k999".into() }]);
+    ops.extend([RequestOp::Write(Op::Txn(Box::new(puts(2_000)))), delete("k2"), delete("k")]);
+    for (number, op) in (1..).zip(&ops) {
+        let done = match op {
+            RequestOp::Write(op) => write(&mut state, op.clone(), number, number),
+            op => read(&state, op, number),
+        };
+        recorder.invoke(0, op, Time(number * MILLI)).unwrap();
+        recorder.end(0, &Ended::Done(Served::Done(done)), Time(number * MILLI + 1)).unwrap();
+    }
+
+    let changes = state.changes_after(0).unwrap().map(|change| KeyChange {
+        revision: change.revision(),
+        key: Bytes::copy_from_slice(change.key()),
+        value: change.to_bytes(),
+    });
+    let list = KeyChanges { revision: state.revision(), changes: changes.collect(), ..KeyChanges::default() };
+    recorder.invoke(0, &RequestOp::Watch { range: Range::default(), after: 0 }, Time(20 * MILLI)).unwrap();
+    recorder.end(0, &Ended::Done(Served::Changes(list)), Time(21 * MILLI)).unwrap();
+    recorder.finish().unwrap().unwrap()
+}
+
+#[test]
+fn large_prefix_delete_must_be_one_point() {
+    let history = history_of_large_deletes();
+    assert_eq!(outcome(&history), Outcome::Explained);
+
+    let with_result = |operation: usize, result: Value| {
+        let mut history = history.clone();
+        let End::Ok { value, .. } = &mut history.operations[operation].end else { panic!("it was done") };
+        *value = result;
+        outcome(&history)
+    };
+    // A wrong count, a key that outlives the delete, and a key that is deleted twice.
+    for (operation, result) in [(3, json!(2_999)), (4, json!("1")), (7, json!(1))] {
+        assert!(matches!(with_result(operation, result), Outcome::Contradiction(_)), "operation {operation}");
+    }
+}
+
 #[test]
 fn what_the_replay_passes_the_search_passes() {
     let mut passed = 0;
@@ -363,6 +419,9 @@ fn could_have_happened(history: &History, state: &State, left: &[usize], number:
 fn run(operation: &Operation, state: &mut State, number: u64) -> Value {
     let op = match operation.function {
         Function::Txn => RequestOp::Write(Op::Txn(Box::new(forms::txn(&operation.argument).unwrap()))),
+        Function::DeletePrefix => {
+            RequestOp::Write(Op::DelPrefix { prefix: forms::bytes_of(&operation.argument).unwrap() })
+        }
         Function::Range => RequestOp::Query(forms::query(&operation.argument).unwrap()),
         other => panic!("{other:?}"),
     };
@@ -372,6 +431,7 @@ fn run(operation: &Operation, state: &mut State, number: u64) -> Value {
     };
     match &done.answer {
         Answer::Txn(answer) => forms::of_txn_answer(answer),
+        Answer::Deleted { keys } => json!(keys),
         Answer::Page(page) => forms::of_page(page),
         other => panic!("{other:?}"),
     }

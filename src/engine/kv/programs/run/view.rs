@@ -3,6 +3,7 @@
 use super::splits::Splits;
 use super::{Access, Run};
 use crate::kv::cost::footprint::Footprint;
+use crate::kv::cost::limit_growth::LimitGrowth;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PAGE_BYTES, PagedString};
 use crate::kv::data::stored::Stored;
@@ -69,6 +70,15 @@ impl Run<'_> {
     fn footprint_bytes(&self, reply_bytes: usize) -> u64 {
         let logged_bytes = self.effect_bytes() - self.unit_start + reply_bytes;
         self.footprint.total(logged_bytes, self.keys.usage_before())
+    }
+
+    /// What this unit adds below each limit, and how far it may exceed them. A unit that was stopped adds nothing.
+    fn limit_growth(&self) -> (LimitGrowth, Allowance) {
+        if self.meter.stopped.is_some() {
+            return (LimitGrowth::default(), self.allowance);
+        }
+        let adds_only_ttls = self.keys.has_added_only_ttls(self.keys.growth());
+        (self.keys.limit_growth(), if adds_only_ttls { Allowance::FirstTtl } else { self.allowance })
     }
 
     fn check_memory(&self, reply_bytes: usize) -> Result<(), Stop> {
@@ -180,6 +190,7 @@ impl Run<'_> {
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Event { .. } => Cost::default(),
         }
     }
@@ -233,13 +244,9 @@ impl Run<'_> {
         self.meter.spend(2 * changes.len() as u64)?;
 
         // The delete of a key that was flushed before it was watched changes nothing that the client could see.
-        let state = self.keys.state;
-        let has_flush_since = |key: &[u8], revision| {
-            state.last_flushes().any(|flush| Some(flush.db) == databases::owner(key) && flush.revision >= revision)
-        };
         Ok(changes.any(|change| {
             let Some(&after) = absent.get(change.key()) else { return false };
-            change.revision() > after && (!change.was_flushed() || has_flush_since(change.key(), after))
+            change.revision() > after && change.flushed_after().is_none_or(|before_flush| before_flush >= after)
         }))
     }
 }
@@ -454,7 +461,9 @@ impl View for Run<'_> {
 
         effect.check().map_err(Stop::Invalid)?;
         match effect {
-            Effect::Flush { .. } => {
+            // An undo returns to the revision before the program, so no earlier unit may have changed a key.
+            Effect::FlushRecord { .. } if self.unit_start > 0 => return Err(self.meter.stop(Stop::Later)),
+            Effect::Flush { .. } | Effect::FlushRecord { .. } => {
                 self.removes_data = true;
                 self.has_flushed = true;
             }
@@ -487,6 +496,7 @@ impl View for Run<'_> {
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
             | Effect::Flush { .. }
+            | Effect::FlushRecord { .. }
             | Effect::Event { .. } => (at, false, false),
         };
 
@@ -632,7 +642,8 @@ impl View for Run<'_> {
         };
 
         if let Some(room) = self.room {
-            room.check(progress, &self.limits).inspect_err(|_| self.yields_to_deletes = true)?;
+            let checked = room.check(progress, &|| self.limit_growth(), &self.limits);
+            checked.inspect_err(|_| self.yields_to_deletes = true)?;
             if room.logs_reply(progress.effect_bytes, bytes, &self.limits) {
                 self.check_memory(bytes)?;
             }

@@ -8,7 +8,7 @@ use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
 use crate::kv::data::content::{self, DataParts, content_of};
-use crate::kv::data::item::{Flush, ItemRef, Mismatch, Summary};
+use crate::kv::data::item::{Flush, ItemRef, Mismatch, PrefixDelete, Summary};
 use crate::kv::digest;
 use crate::kv::store::Store;
 use std::ops::Range;
@@ -29,6 +29,8 @@ pub(in crate::kv) struct SnapshotCursor {
     last_change_ms: u64,
     /// The last flush of each database; empty once they were read.
     flushes: Vec<Flush>,
+    /// The unfinished prefix deletes; empty once they were read.
+    prefix_deletes: Vec<PrefixDelete>,
     /// The numbers of the users that are left to read. Their table only grows, so it needs no copy.
     users: Range<u16>,
     /// Sum of the digests of all items read so far.
@@ -52,6 +54,7 @@ impl SnapshotCursor {
             cluster_config,
             last_change_ms: store.calendar.last_change_ms(),
             flushes: store.flushes.records().collect(),
+            prefix_deletes: store.flushes.unfinished_deletes().to_vec(),
             users: 1..users as u16 + 1,
             sum: 0,
             parts: DataParts::default(),
@@ -78,6 +81,10 @@ impl SnapshotCursor {
         for flush in std::mem::take(&mut self.flushes) {
             self.sum = self.sum.wrapping_add(content::of_flush(flush));
             given += give(ItemRef::Flush(flush));
+        }
+        for delete in std::mem::take(&mut self.prefix_deletes) {
+            self.sum = self.sum.wrapping_add(content::of_prefix_delete(&delete));
+            given += give(ItemRef::PrefixDelete(&delete));
         }
         given > 0
     }

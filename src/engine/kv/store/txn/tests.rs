@@ -61,7 +61,7 @@ impl ClientLog {
         then: Vec<Action>,
         otherwise: Vec<Action>,
     ) -> (bool, Vec<ActionAnswer>) {
-        let done = self.write(Op::Txn(Box::new(Txn { conditions, then, otherwise })));
+        let done = self.write(Op::Txn(Box::new(Txn { conditions, then, otherwise, is_divisible: false })));
         match done.answer {
             Answer::Txn(answer) => (answer.held, answer.answers),
             other => panic!("{other:?}"),

@@ -48,6 +48,12 @@ impl Node {
         requests.len()
     }
 
+    /// Refuses the one request that has arrived, as a cluster of version 8 does a prefix delete.
+    fn refuse_as_unsupported(&mut self) {
+        let [(id, _)] = self.bench.requests()[..] else { panic!("one request is open") };
+        self.bench.reply(id, reply(not_done(Code::NotSupported, "")));
+    }
+
     /// Answers all requests, and returns the output of a connection.
     fn serve(&mut self, id: u64) -> String {
         while self.step() > 0 {}
@@ -147,6 +153,14 @@ fn locks_and_ranges_need_the_rights_of_their_commands() {
 }
 
 #[test]
+fn deletion_under_an_idempotency_key_is_not_split_for_version_8() {
+    let mut node = Node::new(None);
+    let id = node.send("ann", &request("DELETE /v1/keys?prefix=k", "Idempotency-Key: 1\r\n", ""));
+    node.refuse_as_unsupported();
+    assert!(node.bench.text(id).starts_with("HTTP/1.1 501 ") && node.step() == 0);
+}
+
+#[test]
 fn a_deletion_that_stops_half_way_is_never_reported_as_not_done() {
     for is_slow in [false, true] {
         let mut node = Node::new(None);
@@ -154,6 +168,7 @@ fn a_deletion_that_stops_half_way_is_never_reported_as_not_done() {
             node.log.write(put_of(format!("k{number}"), ""));
         }
         let id = node.send("ann", &request("DELETE /v1/keys?prefix=k", "", ""));
+        node.refuse_as_unsupported();
         for _ in 0..if is_slow { 8 } else { 3 } {
             node.bench.pass(Duration::from_secs(4));
             node.step();
