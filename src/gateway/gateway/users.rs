@@ -120,7 +120,7 @@ impl Gateway {
         announce_rights(&mut self.shared);
     }
 
-    fn close_clients(&mut self, must_close: impl Fn(&Gateway, &Client) -> bool, why: &str, now: Time) {
+    fn close_clients(&mut self, must_close: impl Fn(&Gateway, &Client) -> bool, why: &'static str, now: Time) {
         let clients = self.table.sorted().into_iter().map(|connection| &connection.client);
         let closed: Vec<u64> = clients.filter(|client| must_close(self, client)).map(|client| client.id).collect();
         for id in closed {
