@@ -86,7 +86,10 @@ fn register() -> Vec<Row> {
 /// Whether `text` is written like the name of an invariant: words joined by hyphens, but not the name of a package or a setting.
 fn is_name(text: &str) -> bool {
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
-    text.contains('-') && text.split('-').all(is_word) && !text.starts_with("synod-") && !synod_gateway::settings::NAMES.contains(&text)
+    text.contains('-')
+        && text.split('-').all(is_word)
+        && !text.starts_with("synod-")
+        && !synod_gateway::settings::NAMES.contains(&text)
 }
 
 /// The names in a line of code: in backquotes in a comment, or before the colon that follows them in a message.

@@ -7,6 +7,7 @@ mod anchors;
 mod values;
 mod version_2;
 mod version_3;
+mod version_9;
 
 use crate::support::examples::{DOCUMENT, Example, FILE_FORMATS, examples};
 use crate::support::run::{self, Run};

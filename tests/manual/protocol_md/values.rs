@@ -394,6 +394,7 @@ pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
     frames.extend(handshake());
     frames.extend(version_2::frames());
     frames.extend(super::version_3::frames(&frames));
+    frames.extend(super::version_9::frames());
     frames
 }
 
@@ -401,6 +402,7 @@ pub(super) fn bodies() -> Vec<(&'static str, Entry)> {
     let mut bodies = vec![("body-noop", noop()), ("body-batch", batch()), ("body-all", batch_of_every_op())];
     bodies.extend(version_2::bodies());
     bodies.extend(super::version_3::bodies());
+    bodies.extend(super::version_9::bodies());
     bodies
 }
 

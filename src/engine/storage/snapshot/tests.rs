@@ -11,6 +11,7 @@ use crate::kv::{
 };
 use bytes::Bytes;
 use synod_paxos::{Ballot, LogTime, NodeId};
+use synod_proto::cluster_config::{ClusterConfig, ClusterSettings, Limit, Scope};
 use synod_proto::wire::bytes::COUNT_MAX;
 use synod_proto::wire::effect::EffectWriter;
 
@@ -174,8 +175,28 @@ pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_9(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_8(keys, value_bytes);
     let stamp = Stamp { time: state.log_time(), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(9, None), &mut Vec::new());
+    let content = EntryContent::<Bytes>::Version(9, Some(table().into()));
+    state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
     state
+}
+
+/// Users and settings in which every field has a value.
+pub(in crate::storage) fn table() -> ClusterConfig {
+    let limits = [Scope::Prefix("a/".into()), Scope::Database(2)].map(|scope| Limit { scope, bytes: 1 << 20 });
+    let settings = ClusterSettings {
+        evict: vec!["db=1".into()],
+        limits: limits.into(),
+        redis_flush: false,
+        redis_keyspace_events: Some("Ex".into()),
+        ..ClusterSettings::default()
+    };
+    ClusterConfig {
+        users: "a no-secret admin\n".into(),
+        users_history: "removed b\n".into(),
+        settings,
+        founding: ClusterSettings::default(),
+        applied_settings: "evict=db=1".into(),
+    }
 }
 
 pub(in crate::storage) fn header(summary: Summary) -> Header {

@@ -158,6 +158,8 @@ fn units_of(format: u32) -> Vec<Vec<Record>> {
     let upgrade = |slot, time, version| {
         vec![Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry: body::version(LogTime(time), version) }]
     };
+    let entry = body::cluster_config(ballot(4), &snapshot::tests::table());
+    let table = Record::Accepted { slot: Slot(after_chain.0 + 6), ballot: ballot(4), entry };
     let all = [
         first,
         second,
@@ -168,7 +170,7 @@ fn units_of(format: u32) -> Vec<Vec<Record>> {
         upgrade(after_chain.0 + 2, 18, 6),
         upgrade(after_chain.0 + 3, 19, 7),
         upgrade(after_chain.0 + 4, 20, 8),
-        upgrade(after_chain.0 + 5, 21, 9),
+        [upgrade(after_chain.0 + 5, 21, 9), vec![table]].concat(),
     ];
     // The third format added no record.
     let count = if format < 3 { format } else { format - 1 };
