@@ -46,7 +46,7 @@ fn every_port_refuses_growth() {
     // Only the one command of a pipeline fails.
     let [before, refused, after] =
         redis.pipeline([&["SET", "a", &value], &["SET", "shop/new", &value], &["SET", "b", &value]]);
-    assert!(before == "+OK" && refused.contains(REFUSAL) && after == "+OK", "{before} {refused} {after}");
+    assert!(before.trim() == "+OK" && refused.contains(REFUSAL) && after.trim() == "+OK", "{before} {refused} {after}");
 
     redis.must("DEL shop/0");
     redis.must_call(&["SET", "shop/new", &value]);
