@@ -53,6 +53,19 @@ fn every_port_refuses_growth() {
 }
 
 #[test]
+fn pipeline_may_use_what_it_has_freed() {
+    let (_cluster, mut redis) = full_shop(1);
+    let value = "x".repeat(10_000);
+    let [_, set, _, push] = redis.pipeline([
+        &["DEL", "shop/0"],
+        &["SET", "shop/a", &value],
+        &["DEL", "shop/a"],
+        &["RPUSH", "shop/list", &value],
+    ]);
+    assert_eq!([set.trim(), push.trim()], ["+OK", ":1"]);
+}
+
+#[test]
 fn moving_a_key_in_counts_as_growth() {
     let (cluster, mut redis) = full_shop(1);
     cluster.synod(["settings", "set", "limit=db=1:1KiB"]).run().ok();

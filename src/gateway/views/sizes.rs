@@ -53,7 +53,7 @@ pub struct SizesView {
 pub struct LimitSize {
     /// The prefix or database, as the setting spells it.
     pub scope: String,
-    /// The memory that its keys take.
+    /// The memory that its keys, leases and locks take.
     pub used_bytes: u64,
     /// The limit.
     pub limit_bytes: u64,

@@ -161,7 +161,7 @@ impl<'a> UnitKeys<'a> {
         for changed in &self.overlay.journal.keys {
             let (key, pending) = self.overlay.keys.at(changed.place);
             let usage = |draft: &Draft| overheads.key_usage(key, draft.value(), draft.lifetime.is_some());
-            growth.note(self.state, key, changed.usage_before, pending.draft.as_ref().map_or(0, usage));
+            growth.note_measured(self.state, key, changed.usage_before, pending.draft.as_ref().map_or(0, usage));
         }
         growth
     }

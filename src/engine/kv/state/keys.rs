@@ -136,6 +136,11 @@ impl State {
         self.store.flushes.has_keys()
     }
 
+    /// Whether some of them may count in this limit.
+    pub(crate) fn has_flushed_keys_in(&self, limited: &crate::kv::Limited) -> bool {
+        self.store.has_flushed_keys_in(limited)
+    }
+
     /// The number of those keys.
     pub fn flushed_keys(&self) -> u64 {
         self.store.flushes.keys()

@@ -1,19 +1,27 @@
 //! The usage below each limited prefix or database. It follows from the keys and the settings, so no snapshot holds it.
 //!
+//! A limit on a prefix counts all that `own=PREFIX` can create: the keys and leases below it, and the locks with such names.
+//!
 //! Not here: what a write adds to it (`cost::limit_growth`), and which writes are refused (`machine::admission::limits`).
 
 use super::databases;
 use crate::kv::cost::overheads::Overheads;
+use crate::kv::cost::usage::{ATTACHMENT_OVERHEAD_BYTES, LEASE_OVERHEAD_BYTES};
 use crate::kv::data::stored::Stored;
 use bytes::Bytes;
+use smallvec::SmallVec;
 use synod_proto::cluster_config::{Limit, Scope};
+use synod_proto::kv::lock;
+
+/// What precedes the name of a lock in its keys and leases.
+const LOCK_PREFIXES: [&str; 2] = [lock::PREFIX, lock::QUEUE_PREFIX];
 
 /// One limit, and the usage of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limited {
     /// The setting.
     pub limit: Limit,
-    /// The usage of the keys, as the quota counts it. It includes due and flushed keys until they are removed.
+    /// The usage of the keys and leases, as the quota counts it. It includes due and flushed keys until they are removed.
     pub used_bytes: u64,
     /// What all of its stored keys begin with. That is empty for database 0.
     prefix: Bytes,
@@ -26,17 +34,30 @@ pub struct Limited {
 pub(crate) struct LimitUsage(Vec<Limited>);
 
 impl Limited {
-    /// Whether the limit counts this stored key.
+    /// Whether the limit counts this stored key, or the lease with this id.
     pub fn covers(&self, key: &[u8]) -> bool {
-        match self.limit.scope {
-            Scope::Database(0) => databases::owner(key) == Some(0),
-            _ => key.starts_with(&self.prefix),
+        match &self.limit.scope {
+            Scope::Database(db) => databases::owner(key) == Some(*db),
+            Scope::Prefix(prefix) => {
+                key.starts_with(prefix) || lock_name(key).is_some_and(|name| name.starts_with(prefix))
+            }
         }
     }
 
     /// Whether the limit counts some of the keys that begin with `prefix`.
     pub fn overlaps(&self, prefix: &[u8]) -> bool {
-        self.covers(prefix) || self.prefix.starts_with(prefix)
+        self.covers(prefix) || self.stored_prefixes().any(|own| own.starts_with(prefix))
+    }
+
+    /// Each of its keys begins with one of these.
+    fn stored_prefixes(&self) -> impl Iterator<Item = Bytes> {
+        let of_locks = if matches!(self.limit.scope, Scope::Prefix(_)) {
+            &LOCK_PREFIXES[..]
+        } else {
+            &[]
+        };
+        let of_locks = of_locks.iter().map(|lock| [lock.as_bytes(), &self.prefix].concat().into());
+        of_locks.chain([self.prefix.clone()])
     }
 }
 
@@ -80,32 +101,59 @@ impl LimitUsage {
 
     /// Prefixes of which none begins another, and below which all limited keys lie.
     pub(super) fn outermost_prefixes(&self) -> Vec<Bytes> {
-        self.0.iter().filter(|limited| limited.parent.is_none()).map(|limited| limited.prefix.clone()).collect()
+        let mut prefixes = Vec::from_iter(self.0.iter().flat_map(Limited::stored_prefixes));
+        prefixes.sort();
+        prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter));
+        prefixes
     }
 
-    /// The places of the limits that count `key`.
-    pub(crate) fn covering<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = usize> + 'a {
-        let candidates = std::iter::successors(self.last_candidate(key), |place| self.0[*place].parent);
-        candidates.filter(|place| self.0[*place].covers(key))
-    }
-
-    /// The last limit whose prefix is not above `key`. A prefix of the key also begins all that lies between itself and
-    /// the key, so only this limit and its ancestors can count the key.
-    fn last_candidate(&self, key: &[u8]) -> Option<usize> {
-        self.0.partition_point(|limited| *limited.prefix <= *key).checked_sub(1)
-    }
-
-    /// Adds or subtracts a key, as `change` does. Limits exist only in versions with the newest overheads.
-    pub(super) fn count(&mut self, key: &[u8], stored: &Stored, change: impl Fn(u64, u64) -> u64) {
-        let mut candidate = self.last_candidate(key);
-        while let Some(place) = candidate {
-            let limited = &mut self.0[place];
-            if limited.covers(key) {
-                limited.used_bytes = change(limited.used_bytes, stored.usage(Overheads::NEWEST));
+    /// The places of the limits that count `key`, in any order.
+    pub(crate) fn covering(&self, key: &[u8]) -> SmallVec<usize, 4> {
+        let mut places = SmallVec::new();
+        for name in [Some(key), lock_name(key)].into_iter().flatten() {
+            // A prefix of the name also begins all that lies between itself and the name. So it belongs to the last limit
+            // whose prefix is not above the name, or to an ancestor of that one.
+            let last = self.0.partition_point(|limited| *limited.prefix <= *name).checked_sub(1);
+            for place in std::iter::successors(last, |place| self.0[*place].parent) {
+                if self.0[place].covers(key) && !places.contains(&place) {
+                    places.push(place);
+                }
             }
-            candidate = limited.parent;
+        }
+        places
+    }
+
+    /// Adds or subtracts a key, as `change` does.
+    pub(super) fn count(&mut self, key: &[u8], stored: &Stored, change: impl Fn(u64, u64) -> u64) {
+        for place in self.covering(key) {
+            let limited = &mut self.0[place];
+            limited.used_bytes = change(limited.used_bytes, key_bytes(stored));
         }
     }
+
+    /// The same for the lease with this id.
+    pub(super) fn count_lease(&mut self, id: &[u8], change: impl Fn(u64, u64) -> u64) {
+        for place in self.covering(id) {
+            let limited = &mut self.0[place];
+            limited.used_bytes = change(limited.used_bytes, lease_bytes(id));
+        }
+    }
+}
+
+/// What a limit counts for a key, including its place in a lease. Limits exist only in versions with the newest overheads.
+pub(in crate::kv) fn key_bytes(stored: &Stored) -> u64 {
+    let is_leased = stored.expiry().is_some_and(|expiry| expiry.is_leased());
+    stored.usage(Overheads::NEWEST) + if is_leased { ATTACHMENT_OVERHEAD_BYTES } else { 0 }
+}
+
+/// What a limit counts for a lease without its keys.
+pub(in crate::kv) fn lease_bytes(id: &[u8]) -> u64 {
+    id.len() as u64 + LEASE_OVERHEAD_BYTES
+}
+
+/// The name of the lock, and what follows it, if `key` belongs to a lock.
+fn lock_name(key: &[u8]) -> Option<&[u8]> {
+    LOCK_PREFIXES.iter().find_map(|prefix| key.strip_prefix(prefix.as_bytes()))
 }
 
 #[cfg(test)]
@@ -116,7 +164,7 @@ mod tests {
     fn search_finds_every_covering_limit() {
         let mut random = fastrand::Rng::with_seed(1);
         let name = |random: &mut fastrand::Rng| {
-            let parts = ["a", "b", "_", "__db1__:", "__db12__:", "__db__:functions"];
+            let parts = ["a", "l", "lock/", "lock-queue/", "_", "__db1__:", "__db12__:", "__db__:functions"];
             String::from_iter((0..random.usize(1..4)).map(|_| parts[random.usize(..parts.len())]))
         };
 
@@ -127,8 +175,11 @@ mod tests {
 
             for _ in 0..20 {
                 let key = name(&mut random);
-                let expected = (0..usage.0.len()).rev().filter(|place| usage.0[*place].covers(key.as_bytes()));
-                assert!(usage.covering(key.as_bytes()).eq(expected), "{key} in {usage:?}");
+                let expected =
+                    Vec::from_iter((0..usage.0.len()).filter(|place| usage.0[*place].covers(key.as_bytes())));
+                let mut found = usage.covering(key.as_bytes()).to_vec();
+                found.sort_unstable();
+                assert_eq!(found, expected, "{key} in {usage:?}");
             }
         }
     }

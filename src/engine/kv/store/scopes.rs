@@ -2,12 +2,15 @@
 //!
 //! Each change of a key keeps these sums up to date. A change of the settings reads only the keys of the new parts.
 
-use super::Store;
 use super::cache_usage::CacheUsage;
-use super::limit_usage::LimitUsage;
+use super::leftover::Scope;
+use super::limit_usage::{LimitUsage, Limited};
+use super::{Store, databases};
+use crate::kv::data::expiry::LeaseNumber;
+use crate::kv::data::item::LeaseHead;
 use crate::kv::data::stored::Stored;
 use std::ops::Bound;
-use synod_proto::cluster_config::Limit;
+use synod_proto::cluster_config::{self, Limit};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ScopeUsage {
@@ -67,12 +70,45 @@ impl Store {
             for (key, stored) in self.keys_below(&prefix) {
                 added.count(key, stored, u64::wrapping_add);
             }
+            let leases = self.leases.range((Bound::Included(&prefix[..]), Bound::Unbounded));
+            for lease in leases.take_while(|lease| lease.id.starts_with(&prefix)) {
+                added.count_lease(&lease.id, u64::wrapping_add);
+            }
         }
 
         let mut usage = LimitUsage::new(limits);
         usage.adopt(self.limits());
         usage.adopt(&added);
         self.totals.scopes = ScopeUsage::new(self.cache().clone(), usage);
+    }
+
+    /// Adds a lease, or renews it.
+    pub(super) fn set_lease(&mut self, id: &[u8], head: LeaseHead) {
+        if self.totals.scopes.is_counting && self.leases.get(head.number).is_none() {
+            self.totals.scopes.limits.count_lease(id, u64::wrapping_add);
+        }
+        self.leases.set(id, head);
+    }
+
+    /// Removes a lease whose keys are gone, if it is there.
+    pub(super) fn remove_lease(&mut self, number: LeaseNumber) {
+        if self.totals.scopes.is_counting
+            && let Some(lease) = self.leases.get(number)
+        {
+            self.totals.scopes.limits.count_lease(&lease.id, u64::wrapping_sub);
+        }
+        self.leases.remove(number);
+    }
+
+    /// Whether a flush or a prefix delete may have left keys that still count in this limit.
+    pub(in crate::kv) fn has_flushed_keys_in(&self, limited: &Limited) -> bool {
+        self.flushes.leftovers().iter().any(|leftover| match (&leftover.scope, &limited.limit.scope) {
+            (Scope::Prefix { prefix, .. }, _) => limited.overlaps(prefix),
+            (Scope::Database(flushed), cluster_config::Scope::Database(db)) => flushed == db,
+            (Scope::Database(flushed), cluster_config::Scope::Prefix(prefix)) => {
+                databases::owner(prefix) == Some(*flushed) || databases::prefix(*flushed).starts_with(prefix)
+            }
+        })
     }
 
     /// The stored keys with this prefix, including flushed ones.

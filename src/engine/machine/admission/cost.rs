@@ -82,7 +82,7 @@ pub(in crate::machine) enum Shortage {
     Eviction(u64),
     /// The quota, a limit or a disk is full, but flushed keys are about to leave it. The client repeats the write.
     FlushedKeys,
-    /// The space for cached replies is full. Holds the refusal for the client.
+    /// The space for cached replies is full, or open writes must be applied first. Holds the refusal for the client.
     Replies(Outcome),
 }
 

@@ -5,8 +5,10 @@ use super::cluster::NEWEST;
 use super::eviction::{SOON, Store, txn};
 use super::programs::{answer, hold_votes, program, reply};
 use crate::kv::testing::put_of;
-use crate::kv::{Action, Op, Overheads, Txn};
+use crate::kv::{Action, Command, Op, Overheads, State, Txn, Writer};
+use crate::machine::admission::limits::{OpenGrowth, growth_of};
 use std::time::Duration;
+use synod_paxos::LogTime;
 use synod_proto::cluster_config::{ConfigRequest, Limit, Replacement, Scope};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 
@@ -135,11 +137,95 @@ fn open_writes_count() {
     store.cluster.release();
     store.cluster.run(20 * SOON);
     assert_eq!(store.count("shop/"), 10);
-    assert_eq!(answer(&store.cluster, requests[18]).map(drop), Err(Code::NoSpace));
+    assert_eq!(answer(&store.cluster, requests[18]).map(drop), Err(Code::Busy));
 
     // They no longer count once they are applied.
     store.write(del("shop/n0")).unwrap();
     store.fill("shop/", 1);
+}
+
+#[test]
+fn freed_key_is_credited_once() {
+    let mut store = Store::start(NEWEST);
+    store.limit([(prefix("shop/"), LIMIT)]);
+    store.write(put_of("shop/old", vec![0; 90_000])).unwrap();
+    hold_votes(&mut store.cluster);
+    for key in 0..5 {
+        let actions = [Action::Del { key: "shop/old".into() }, Action::put(format!("shop/{key}"), vec![0; 90_000])];
+        store.cluster.write(store.leader, txn(actions));
+    }
+    store.cluster.run(SOON);
+    store.cluster.release();
+    store.cluster.run(20 * SOON);
+    assert_eq!((store.count("shop/0"), store.count("shop/")), (1, 1));
+}
+
+#[test]
+fn open_delete_makes_a_refusal_transient() {
+    for delete in [del("shop/000"), program("take shop/000 0"), Op::DelPrefix { prefix: "shop/00".into() }] {
+        let mut store = Store::with_full_shop();
+        hold_votes(&mut store.cluster);
+        store.cluster.write(store.leader, delete);
+        assert_eq!(store.write(put_of("shop/new", vec![0; 9_000])), Err(Code::Busy));
+        assert_eq!(store.write(put_of("shop/new", vec![0; 101_000])), Err(Code::NoSpace));
+        store.cluster.release();
+        store.cluster.run(20 * SOON);
+        assert_eq!(store.write(put_of("shop/new", vec![0; 9_000])), Ok(()));
+    }
+}
+
+#[test]
+fn locks_count_below_their_names() {
+    let mut store = Store::with_full_shop();
+    for key in ["lock/shop/x", "lock-queue/shop/x"] {
+        assert!(store.refusal(put_of(key, vec![0; 5_000])).starts_with("limit of shop/"));
+    }
+    store.write(put_of("lock/team/x", vec![0; 5_000])).unwrap();
+
+    // A real lock uses the reserve.
+    store.limit([(prefix("shop/"), store.state().limits()[0].used_bytes), (prefix("team/"), LIMIT)]);
+    store.write(txn([Action::put_with_ttl("lock/shop/x", "holder", Duration::from_secs(60))])).unwrap();
+    assert!(store.state().limits()[1].used_bytes > 5_000);
+    store.assert_counts_match();
+}
+
+#[test]
+fn leases_count_below_their_ids() {
+    let mut store = Store::start(NEWEST);
+    let grant = |id: &'static str, ms| Action::grant(id, Duration::from_millis(ms));
+    let used = |store: &Store| store.state().limits()[0].used_bytes;
+    store.write(txn([grant("shop/1", 60_000), Action::put_with_lease("shop/k", "v", "shop/1")])).unwrap();
+    store.limit([(prefix("shop/"), 600)]);
+    assert_eq!(used(&store), (6 + 160) + (7 + 80 + 136));
+
+    store.write(txn([grant("shop/2", 1_000), grant("team/1", 60_000)])).unwrap();
+    assert!(store.refusal(txn([grant("shop/3", 60_000)])).starts_with("limit of shop/"));
+    store.write(txn([Action::keep_alive("shop/1")])).unwrap();
+
+    store.write(txn([Action::revoke("shop/1")])).unwrap();
+    store.cluster.run(Duration::from_secs(3));
+    assert_eq!(used(&store), 0);
+}
+
+#[test]
+fn only_own_flushed_keys_make_a_refusal_transient() {
+    for (flushed, code) in [("shop/many/", Code::Busy), ("team/", Code::NoSpace)] {
+        let mut state = State::new();
+        state.raise_version(NEWEST);
+        state.set_limits(&[Limit { scope: prefix("shop/"), bytes: LIMIT }]);
+        let many = |part| txn((0..1_000).map(|key| Action::put(format!("{flushed}{part}/{key}"), "")));
+        let rest = [put_of("shop/full", vec![0; 99_000]), Op::DelPrefix { prefix: flushed.into() }];
+        for (number, op) in (1..).zip((0..3).map(many).chain(rest)) {
+            let writer = Writer::Client { id: 7, valid_until: LogTime(1_000) };
+            let command = Command { writer, number, low: number, op };
+            state.apply(state.applied().next(), LogTime(1), &[command], &mut Vec::new());
+        }
+        assert!(state.has_flushed_keys());
+
+        let (growth, allowance) = growth_of(&put_of("shop/new", vec![0; 5_000]), &state);
+        let shortage = OpenGrowth::default().check(&state, &growth, allowance).unwrap_err();
+        assert!(matches!(Outcome::from(shortage), Outcome::NotDone { code: found, .. } if found == code));
+    }
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl Store {
         self.work.bytes += changes.replaced_bytes as u64;
 
         for (id, head) in changes.leases.remaining() {
-            self.leases.set(id, head);
+            self.set_lease(id, head);
         }
 
         let revoked = BTreeSet::from_iter(changes.leases.revoked());
@@ -109,7 +109,7 @@ impl Store {
         }
 
         for number in revoked {
-            self.leases.remove(number);
+            self.remove_lease(number);
         }
     }
 
