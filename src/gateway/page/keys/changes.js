@@ -30,8 +30,8 @@ const authorText = ({ user, cause }) => [user, { expiry: "(expiry)", lease_end: 
  * @returns {Promise<object>}
  */
 async function replacedEntry(key, { revision, previous }, after) {
-  const entryAt = async (at) => (await listKeys({ ...rangeOfKey(key), at })).entries[0];
-  // A flush makes a key absent some revisions before its delete.
+  const entryAt = async (at) => (await listKeys({ ...rangeOfKey(key), at })).entries.find((it) => it.version === previous.version);
+  // A flush or a large write takes effect some revisions before this change.
   const entry = (await entryAt(revision - 1)) ?? (await entryAt(Math.max(previous.version, after)));
   if (entry === undefined) throw new Error("the history no longer has that version.");
   return entry;
