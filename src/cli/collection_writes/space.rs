@@ -20,7 +20,13 @@ pub(in crate::cli) enum Fit {
 impl Fit {
     /// The sizes are those that the quota counts.
     pub(in crate::cli) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
-        match status.quota_bytes {
+        // A quota that a node has lowered rises again while new keys fill the gaps in its heap.
+        let quota = if status.quota_lowered {
+            status.own_quota_bytes.max(status.quota_bytes)
+        } else {
+            status.quota_bytes
+        };
+        match quota {
             Some(quota) if status.quota_enforced && !status.is_learner() => {
                 Fit::within(quota, status, old_bytes, new_bytes)
             }
@@ -30,11 +36,11 @@ impl Fit {
 
     /// As [`Fit::of`], for any limit of the usage.
     pub(in crate::cli) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
-        // The status gives only bounds for what the quota counts. The usage is too high, because it includes cached
-        // replies, which the quota usually does not count. The data is too low, because it lacks the overhead of keys.
-        let (Some(used_max), Some(used_min)) = (status.quota_used_bytes, status.data_bytes) else {
-            return Fit::Unknown;
-        };
+        // The usage includes cached replies, which the quota usually does not count. A node of 0.14.0 does not name
+        // their size, and its `data_bytes` lack the overhead of keys.
+        let Some(used_max) = status.quota_used_bytes else { return Fit::Unknown };
+        let without_replies = status.cached_reply_bytes.map(|replies| used_max.saturating_sub(replies));
+        let Some(used_min) = without_replies.or(status.data_bytes) else { return Fit::Unknown };
 
         let fits = |others: u64| others.saturating_add(new_bytes) <= limit;
         // A staging key must leave some space to other clients. That need not exceed the size of the old content,
@@ -90,6 +96,23 @@ mod tests {
         assert_eq!(disk_capacity([voter(10), voter(30), voter(20)].iter()), Some(20));
         assert_eq!(disk_capacity([voter(10), voter(30), replica].iter()), Some(10));
         assert_eq!(disk_capacity([voter(10)].iter()), None);
+    }
+
+    #[test]
+    fn usage_is_exact_without_the_cached_replies() {
+        let status = StatusView::from_json(&json!({
+            "quota_enforced": true, "quota_bytes": 1600, "quota_used_bytes": 1000, "cached_reply_bytes": 100, "data_bytes": 90,
+        }));
+        assert_eq!([700, 701].map(|new| Fit::of(&status, 0, new)), [Fit::Unknown, Fit::Exceeds(1600)]);
+    }
+
+    #[test]
+    fn lowered_quota_is_not_final() {
+        let status = StatusView::from_json(&json!({
+            "quota_enforced": true, "quota_lowered": true, "quota_bytes": 300, "own_quota_bytes": 500, "quota_used_bytes": 0,
+            "cached_reply_bytes": 0,
+        }));
+        assert_eq!([500, 501].map(|new| Fit::of(&status, 0, new)), [Fit::BesideOld, Fit::Exceeds(500)]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
+use crate::config_requests;
 use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::limits::{
@@ -45,6 +46,7 @@ struct BinarySession {
     version_zero: VersionZeroCas,
     /// The client would refuse a tagged field.
     speaks_version_8: bool,
+    rollbacks: version_8::Rollbacks,
     /// Bytes of a refused request that have yet to be dropped.
     unwanted_bytes: usize,
 }
@@ -63,6 +65,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         has_transfer: false,
         version_zero: VersionZeroCas::default(),
         speaks_version_8: !Capability::TaggedFields.is_in(hello.version_max),
+        rollbacks: version_8::Rollbacks::default(),
         unwanted_bytes: 0,
     })
 }
@@ -113,7 +116,7 @@ impl ProtocolSession for BinarySession {
         match frame {
             Frame::Request(request) => return self.on_request(context, node, header.request_id, request),
             Frame::Ping { nonce } => send(context, 0, &Frame::Pong { nonce }),
-            Frame::Debug { line } => return self.open_debug_session(context, header.request_id, &line),
+            Frame::Debug { line, .. } => return self.open_debug_session(context, header.request_id, &line),
             // Only an admin may fetch a snapshot, because it contains all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
@@ -171,6 +174,7 @@ impl ProtocolSession for BinarySession {
             self.pages.swap_remove(place);
         }
         if self.speaks_version_8 {
+            self.rollbacks.on_reply(request, &mut reply.outcome);
             version_8::write_outcome(&mut reply.outcome);
         }
 
@@ -183,11 +187,15 @@ impl ProtocolSession for BinarySession {
         self.backlog.push_back((request, reply));
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
+        if self.speaks_version_8 {
+            version_8::write_outcome(&mut reply.outcome);
+        }
+
         match reply.outcome {
             // Treat a refusal as an ordinary reply, which counts towards the client's limits. Otherwise a client could
             // pile up refusals by sending forbidden watches.
-            Outcome::NotDone { code: Code::Forbidden, .. } => self.on_reply(context, request, reply),
+            Outcome::NotDone { code: Code::Forbidden | Code::NoQuorum, .. } => self.on_reply(context, request, reply),
             _ => send(context, request, &Frame::Reply(reply)),
         }
     }
@@ -260,7 +268,7 @@ impl BinarySession {
         // As with `auth`, a wrong secret is reported even to commands that need no user.
         if let (Identity::Secret(_), Err(denied)) = (&context.client.identity, context.authorize(Right::User)) {
             context.log_denial(&format!("debug session: {denied}"));
-            send(context, request_id, &reply(format!("ERR forbidden {denied}\n")));
+            send(context, request_id, &reply(format!("ERR {} {denied}\n", denied.code.name())));
             return Step::Taken;
         }
 
@@ -288,6 +296,13 @@ impl BinarySession {
             return Step::Taken;
         }
 
+        if matches!(request.op, RequestOp::ClusterConfig(_))
+            && let Err(refusal) = prepare_config_request(context, node, &mut request.op)
+        {
+            context.admit_local(id, &request.op, |_| refusal);
+            return Step::Taken;
+        }
+
         // Only the HTTP API may send requests with an idempotency key. Otherwise a client could plant the reply for the
         // key of another user. The message describes the bytes that the client has sent.
         if request.is_keyed() {
@@ -302,6 +317,9 @@ impl BinarySession {
         }
 
         self.version_zero.on_request(id, &mut request);
+        if self.speaks_version_8 {
+            self.rollbacks.on_request(id, &request.op);
+        }
         translate_leader_load(context, &mut request.op);
 
         let mut bytes = expected_bytes(&request.op, Some(node.machine.state()));
@@ -316,6 +334,20 @@ impl BinarySession {
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);
         Step::Taken
+    }
+}
+
+/// Checks a request for the cluster's table. One that is forbidden passes, and is refused at its admission.
+#[cold]
+fn prepare_config_request(context: &mut Context<'_>, node: &Node<'_>, op: &mut RequestOp) -> Result<(), Outcome> {
+    if let RequestOp::ClusterConfig(request) = op {
+        config_requests::name_voter(request, context, node);
+    }
+    match &*op {
+        RequestOp::ClusterConfig(request) if context.authorize_request(op).is_ok() => {
+            config_requests::check_replacement(request, context)
+        }
+        _ => Ok(()),
     }
 }
 
@@ -360,7 +392,7 @@ mod tests {
     const USERS: &str = "alice no-secret read\nroot no-secret admin\n";
 
     fn debug(line: &'static str) -> Vec<u8> {
-        frame::encode_to_bytes(&Frame::Debug { line: line.into() }, 5).into()
+        frame::encode_to_bytes(&Frame::Debug { line: line.into(), users_slot: synod_paxos::Slot::ZERO }, 5).into()
     }
 
     fn debug_session(bench: &mut Bench, user: &str) -> u64 {

@@ -62,7 +62,8 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
         Some(Op::Open) => Op::Close,
         Some(Op::Close) => Op::Put { key, value, if_absent: false, want_previous },
         Some(Op::Put { .. }) => Op::Del { key, want_previous },
-        Some(Op::Del { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
+        Some(Op::Del { .. }) => Op::DelPrefix { prefix: key },
+        Some(Op::DelPrefix { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
         Some(Op::Cas { .. }) => Op::Settle,
         Some(Op::Settle) => Op::Release,
         Some(Op::Release) => Op::Txn(Box::default()),
@@ -182,6 +183,7 @@ fn changes_keys(op: &RequestOp) -> bool {
         | Op::Del { .. }
         | Op::Cas { .. }
         | Op::Release
+        | Op::DelPrefix { .. }
         | Op::Load(_)
         | Op::LeaderLoad(_)
         | Op::Program(_)
@@ -272,6 +274,18 @@ fn every_request_needs_the_right_to_every_key_that_it_names() {
             };
             assert_eq!(verdict.is_ok(), expected, "user {user}: {op:?}: {verdict:?}");
         }
+    }
+}
+
+#[test]
+fn owner_may_do_in_its_prefix_what_a_writer_may() {
+    let users: Users = "owner no-secret own=app/\nwriter no-secret write=app/\nother no-secret own=b/".parse().unwrap();
+    for op in requests() {
+        let [owner, writer, other] = ["owner", "writer", "other"].map(|name| {
+            of_request(&op, &mut |needed| users.judge(&Identity::Certificate(name.into()), needed)).is_ok()
+        });
+        assert_eq!(owner, writer, "{op:?}");
+        assert_eq!(other, writer && !names_keys(&op), "{op:?}");
     }
 }
 

@@ -14,6 +14,7 @@ use crate::trace::report::micros;
 use Metric::{Both, DebugGroup, DebugPort, Group, Info, Labelled, Optional, Scraped, Seconds, Timed};
 use std::time::{Duration, UNIX_EPOCH};
 use synod_engine::env::StorageStatus;
+use synod_engine::kv::Limited;
 use synod_engine::machine::{Machine, Status};
 use synod_paxos::Ballot;
 use synod_proto::wire::Code;
@@ -202,6 +203,10 @@ pub(super) const METRICS: &[Metric] = &[
         "The lowest memory quota of a voter. Writes that would exceed it are refused."),
     Scraped("synod_quota_lowered", |now| now.status.quota.lowest.0.is_lowered.into(),
         "1 if that voter has lowered its quota, because its real memory cannot hold the configured one."),
+    Labelled("synod_limit_used_bytes", "scope", |now| by_limit(now, |limited| limited.used_bytes),
+        "Memory of the keys in each limited prefix or database."),
+    Labelled("synod_limit_bytes", "scope", |now| by_limit(now, |limited| limited.limit.bytes),
+        "The limit of each prefix or database. Writes that would exceed it are refused."),
     Scraped("synod_oldest_revision", |now| now.machine.state().oldest_revision(),
         "Lowest revision that this node can show."),
     Scraped("synod_history_used_bytes", |now| now.machine.state().history_bytes() as u64,
@@ -210,9 +215,9 @@ pub(super) const METRICS: &[Metric] = &[
         "Memory of the replaced and deleted collections that the history keeps."),
     // Security.
     Both("users_file", "synod_users_file_hash", |_, now| now.users_file,
-        "Beginning of the SHA-256 of the users file in force; 0: none. It must be equal on all nodes."),
+        "Beginning of the SHA-256 of the users in force; 0: none."),
     Scraped("synod_users_file_refused", |now| now.security.users_problem.is_some().into(),
-        "1 while the users file on disk cannot be used, so that an older one is in force."),
+        "1 while the node's users file is invalid, or was not applied to the cluster."),
     Scraped("synod_tls_files_refused", |now| now.security.are_tls_files_refused.into(),
         "1 while the TLS files on disk cannot be used, so that older ones are in use."),
     Scraped("synod_certificate_expiry_timestamp_seconds", certificate_expiry,
@@ -297,6 +302,10 @@ fn connections(now: &Observation<'_>) -> Rows {
 
 fn plain_connections(now: &Observation<'_>) -> Rows {
     rows([("client", now.security.plain_clients as u64), ("peer", now.security.plain_links as u64)])
+}
+
+fn by_limit(now: &Observation<'_>, read: fn(&Limited) -> u64) -> Rows {
+    now.machine.state().limits().iter().map(|limited| (limited.limit.scope.to_string(), read(limited))).collect()
 }
 
 fn certificate_expiry(now: &Observation<'_>) -> u64 {

@@ -55,7 +55,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::new("PUT", "/v1/leases/{id}", &[], leases::keep_alive),
     Route::new("DELETE", "/v1/leases/{id}", &[], leases::revoke),
     Route::new("POST", "/v1/locks/{name}", &[], locks::lock).with(Content::Json),
-    Route::new("DELETE", "/v1/keys", &["prefix", "all"], removal::delete),
+    Route::new("DELETE", "/v1/keys", &["prefix", "all", "valid_ms"], removal::delete),
     Route::new("GET", "/v1/members", &[], members::list),
     Route::new("GET", "/v1/elements", &["key", "start", "limit", "at"], elements::elements),
     Route::new("GET", "/v1/sizes", &["prefix", "start", "limit"], sizes::sizes),
@@ -207,11 +207,10 @@ impl Call for About {
                 object.value("user", &user.map(|user| &user.name));
                 // Without a user, the node has no users file, and the client may do everything.
                 let grants = user.map_or(&[Grant::Admin][..], |user| &user.grants);
-                let readable = grants.iter().filter_map(|grant| match grant {
-                    Grant::Read(keys) => Some((&keys.start[..], false)),
-                    Grant::Write(keys) => Some((&keys.start[..], true)),
-                    Grant::Admin => Some((&[][..], true)),
-                    Grant::Monitor => None,
+                let readable = grants.iter().flat_map(|grant| {
+                    let may_write = !grant.writable().is_empty();
+                    let everything = (*grant == Grant::Admin).then_some((&[][..], true));
+                    grant.readable().iter().map(move |keys| (&keys.start[..], may_write)).chain(everything)
                 });
                 object.array("readable", readable, |object, (prefix, may_write)| {
                     object.bytes("prefix", prefix);
