@@ -101,3 +101,28 @@ fn client_of_version_8_gets_lists_without_writes() {
         assert_eq!((list.changes.len(), list.writes.len()), (1, writes), "version {version_max}");
     }
 }
+
+#[test]
+fn history_names_the_revision_before_a_large_removal() {
+    for is_flush in [false, true] {
+        let (cluster, mut redis) = after_large_write();
+        if is_flush {
+            redis.must("FLUSHALL");
+        } else {
+            cluster.synod(["del", "--prefix", "k", "--yes"]).run().ok();
+        }
+
+        let history = cluster.synod(["history", "k2999", "--from", "4"]).run().reports(0, "took effect in revision 5");
+        assert!(history.stdout.starts_with("4\twas\tk2999\tnew\n"), "{}", history.stdout);
+        let change = cluster.synod(["--output", "json", "history", "k2999", "--from", "4"]).run().json();
+        assert_eq!(change["absent_since"], 5);
+    }
+}
+
+#[test]
+fn watch_of_writes_refuses_previous_values() {
+    let cluster = start_cluster(1, &[]);
+    let watch = client(&cluster.addresses(), PATIENCE).watch_writes(Range::default().with_previous(), Some(0));
+    let error = watch.expect("a watch").next_within(PATIENCE).expect_err("it is refused");
+    assert!(error.to_string().contains("previous values"), "{error}");
+}

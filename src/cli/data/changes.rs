@@ -82,10 +82,18 @@ impl Change {
     /// Formats the change for the output. In text, `REVISION<tab>was<tab>KEY<tab>VALUE` comes first if there is a
     /// previous value, with the revision before the write. `is_long`: each revision is followed by the time and user that belong to the line's value.
     pub(super) fn lines(&self, output: Output, is_long: bool) -> Vec<u8> {
+        self.lines_since(None, output, is_long)
+    }
+
+    /// As [`Change::lines`]. `absent_since`: the earlier revision in which a sweep has made the deleted key absent.
+    pub(super) fn lines_since(&self, absent_since: Option<u64>, output: Output, is_long: bool) -> Vec<u8> {
         let Change { change, write, details, before } = self;
         let previous = self.previous();
         if output == Output::Json {
             let mut object = with_write(with_provenance(render::typed_change_json(change), details), *write);
+            if let Some(revision) = absent_since {
+                object["absent_since"] = revision.into();
+            }
             if let Some(before) = before {
                 object["created"] = before.created.into();
                 object["previous"] = previous.map(|(details, entry)| previous_json(details, entry)).into();
@@ -107,7 +115,7 @@ impl Change {
 
         let mut lines = Vec::new();
         if let Some((details, entry)) = previous {
-            lines.extend(head(write.first - 1, details, "was"));
+            lines.extend(head(absent_since.unwrap_or(write.first) - 1, details, "was"));
             lines.extend(text::entry_line(&entry.key, Some(entry.typed_value())));
         }
         lines.extend(head(change.revision, details, render::change_name(change)));

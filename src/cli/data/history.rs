@@ -5,6 +5,8 @@ use super::hints::{key_hint, pattern_hint};
 use super::requests::run_pages;
 use super::show::{show_error, show_reply};
 use super::stored_history::Listing;
+use super::sweeps::{Sweep, Sweeps};
+use crate::cli::collection_writes::requests::node_status;
 use crate::cli::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use clap::Args;
@@ -168,13 +170,40 @@ impl History<'_> {
                 print(write, key_line(&change, write, None, global.output, args.long))
             });
         }
+
+        let sweeps = node_status(client).as_ref().map(Sweeps::of).unwrap_or_default();
+        let mut noted_sweeps = BTreeSet::new();
         each_change(global, client, range, after, end, &mut |change| {
             if !change.is_by(args.user.as_deref()) {
                 return Ok(());
             }
-            print(change.write, change.lines(global.output, args.long))
+
+            let sweep = earlier_sweep(&sweeps, &change);
+            if let Some(sweep) = sweep
+                && noted_sweeps.insert(sweep)
+            {
+                note_sweep(sweep);
+            }
+            let absent_since = sweep.map(|sweep| sweep.after() + 1);
+            print(change.write, change.lines_since(absent_since, global.output, args.long))
         })
     }
+}
+
+/// The sweep that had made the key of a delete absent before that delete's write.
+fn earlier_sweep(sweeps: &Sweeps, change: &Change) -> Option<Sweep> {
+    if change.change.value.is_some() {
+        return None;
+    }
+    sweeps.between(&change.change.key, change.previous_version()?, change.write.first - 1)
+}
+
+fn note_sweep(sweep: Sweep) {
+    let what = match sweep {
+        Sweep::Flush(_) => "flush",
+        Sweep::PrefixDelete(_) => "prefix delete",
+    };
+    print_note(format_args!("a {what} took effect in revision {}, and its deletes follow in steps", sweep.after() + 1));
 }
 
 /// The revision after which to read the changes up to `end` again, if the nodes had dropped the first ones. `attempt`

@@ -25,6 +25,7 @@ pub(super) mod show;
 pub(super) mod spool;
 pub(super) mod stat;
 mod stored_history;
+mod sweeps;
 pub(super) mod sync;
 mod text;
 pub(super) mod undo;

@@ -109,11 +109,12 @@ impl Client {
     /// As [`Client::watch`], but returns all changes of a write together, however large it is. Use this to keep a copy of a
     /// range that never shows half of a transaction or flush. The write is collected in this process's memory.
     ///
+    /// A flush has no previous values, so a watch of [`Range::with_previous`] ends at once with an error.
+    ///
     /// # Errors
     /// As [`Client::watch`].
     pub async fn watch_writes(&self, range: Range, after: Option<u64>) -> Result<WriteWatch, Error> {
-        let reports_emptied = !range.content.has_previous();
-        self.begin_watch(Range { reports_emptied, ..range }, after).await.map(WriteWatch)
+        self.begin_watch(Range { reports_emptied: true, ..range }, after).await.map(WriteWatch)
     }
 
     async fn begin_watch(&self, range: Range, after: Option<u64>) -> Result<Watch, Error> {

@@ -51,11 +51,12 @@ impl Client {
     /// As [`Client::watch`], but returns all changes of a write together, however large it is. Use this to keep a copy of a
     /// range that never shows half of a transaction or flush. The write is collected in this process's memory.
     ///
+    /// A flush has no previous values, so a watch of [`Range::with_previous`] ends at once with an error.
+    ///
     /// # Errors
     /// As [`Client::watch`].
     pub fn watch_writes(&mut self, range: Range, after: Option<u64>) -> Result<WriteWatch, Error> {
-        let reports_emptied = !range.content.has_previous();
-        self.begin_watch(Range { reports_emptied, ..range }, after).map(WriteWatch)
+        self.begin_watch(Range { reports_emptied: true, ..range }, after).map(WriteWatch)
     }
 
     fn begin_watch(&mut self, range: Range, after: Option<u64>) -> Result<Watch, Error> {

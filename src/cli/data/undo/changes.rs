@@ -3,8 +3,8 @@
 use super::packing::{Pack, pack_fields};
 use super::selection::Selection;
 use super::state::State;
-use super::sweeps::{Sweep, Sweeps};
 use super::versions::Versions;
+use crate::cli::data::sweeps::{Sweep, Sweeps};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::Tree;
