@@ -96,7 +96,7 @@ pub(super) fn large_writes<'a>(api: &mut Api<'a>, cluster: &TestCluster, connect
     });
     let before = api.get("/v1/keys?count_only").ok()["revision"].as_u64().unwrap();
     let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.must_call(&["EVAL", "for i = 0, 2999 do redis.call('set', string.format('k%04d', i), '') end", "0"]);
+    redis.must(&format!("MSET{}", String::from_iter((0..3_000).map(|number| format!(" k{number:04} v")))));
 
     let mut events = Vec::new();
     while events.len() < 2 {

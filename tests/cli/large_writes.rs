@@ -15,7 +15,7 @@ fn after_large_write() -> (TestCluster, Redis) {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     let mut redis = Redis::connect(cluster.redis_address(1));
     redis.must("SET k2999 old");
-    redis.must_call(&["EVAL", "for i = 0, 2999 do redis.call('set', string.format('k%04d', i), 'new') end", "0"]);
+    redis.must(&format!("MSET{}", String::from_iter((0..3_000).map(|number| format!(" k{number:04} new")))));
     (cluster, redis)
 }
 
