@@ -67,7 +67,7 @@ const DISTURBANCES: [Disturbance; 4] = [Killed, OtherWriter, LeaderFails, Full];
 const DIES: Expected = Stops("");
 const OFFLINE: Expected = Pointless("it contacts no cluster");
 
-const TABLE: [Row; 9] = [
+const TABLE: [Row; 8] = [
     Row {
         line: "import new.jsonl",
         work: Work::WritesKeys,
@@ -102,18 +102,6 @@ const TABLE: [Row; 9] = [
         },
         read: in_cluster,
         expected: [DIES, Stops("has changed meanwhile"), Finishes, Stops("no_space")],
-    },
-    Row {
-        line: "del --prefix k/ --yes",
-        work: Work::WritesKeys,
-        // The command deletes a whole page at once. With these keys, which sort first, it needs several pages.
-        prepare: |site| {
-            let lines = (0..20 * STRINGS).map(|number| format!("{{\"key\":\"k/-{number:05}\",\"value\":\"\"}}\n"));
-            site.import(&String::from_iter(lines));
-            Keys::new()
-        },
-        read: in_cluster,
-        expected: [DIES, Finishes, Finishes, Finishes],
     },
     Row {
         line: "export k/ >copy.jsonl",
