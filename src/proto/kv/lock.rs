@@ -22,6 +22,27 @@ pub fn is_of_lock(name: &[u8]) -> bool {
     name.starts_with(PREFIX.as_bytes()) || name.starts_with(QUEUE_PREFIX.as_bytes())
 }
 
+/// Whether a branch has one of the two forms that a lock sends. A contender renews its place and reads keys. Or it removes keys
+/// with their leases, and sets keys with a TTL or under a lease that it has just renewed.
+pub(super) fn is_own_branch<B: AsRef<[u8]>>(branch: &[Action<B>]) -> bool {
+    if !branch.iter().all(|action| is_of_lock(action.key().as_ref())) {
+        return false;
+    }
+    if branch.iter().all(|action| matches!(action, Action::Get { .. } | Action::KeepAlive { .. })) {
+        return true;
+    }
+
+    branch.iter().enumerate().all(|(index, action)| match (action, branch.get(index + 1)) {
+        (Action::Grant { lease, .. }, Some(Action::KeepAlive { lease: next }))
+        | (Action::KeepAlive { lease }, Some(Action::PutWithLease { lease: next, .. })) => {
+            lease.as_ref() == next.as_ref()
+        }
+        (Action::Put { ttl, .. }, _) => matches!(ttl, Ttl::After(_)),
+        (Action::Get { .. } | Action::Del { .. } | Action::Revoke { .. } | Action::PutWithLease { .. }, _) => true,
+        _ => false,
+    })
+}
+
 /// Whether `txn` adds nothing but small, expiring keys of locks and their waiters, and the leases of those.
 pub fn adds_only_locks(txn: &Txn) -> bool {
     let is_lock = |key: &[u8], value: &[u8]| is_of_lock(key) && value.len() <= VALUE_BYTES_MAX;

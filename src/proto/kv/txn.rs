@@ -443,7 +443,7 @@ impl<B> Action<B> {
 pub fn tolerates_failures<B: AsRef<[u8]>>(branch: &[Action<B>]) -> bool {
     branch.iter().all(|action| matches!(action, Action::KeepAlive { .. }))
         || branch.iter().all(|action| matches!(action, Action::Revoke { .. }))
-        || branch.iter().all(|action| lock::is_of_lock(action.key().as_ref()))
+        || lock::is_own_branch(branch)
 }
 
 impl Comparison {

@@ -493,8 +493,23 @@ fn renewals_revocations_and_actions_of_a_lock_fail_alone() {
 
     let lease = "lock/job/1";
     run(&mut log, [grant(lease, 100)]);
-    let take = [Action::revoke("lock-queue/job/1"), grant(lease, 100), attached("lock/job", lease)];
-    assert_eq!(run(&mut log, take), [gone, Failed(ActionError::LeaseExists), Done]);
+    let take =
+        [Action::revoke("lock-queue/job/1"), grant(lease, 100), Action::keep_alive(lease), attached("lock/job", lease)];
+    assert_eq!(run(&mut log, take), [gone, Failed(ActionError::LeaseExists), Number(100), Done]);
+}
+
+#[test]
+fn names_of_locks_alone_tolerate_no_failure() {
+    let mut log = with_lock(STRICT);
+    run(&mut log, [grant("lock/job/1", 100)]);
+    for branch in [
+        [Action::keep_alive("lock/job/gone"), Action::put("lock/result", "done")],
+        [Action::keep_alive("lock/job/gone"), attached("lock/result", "lock/job/1")],
+        [Action::revoke("lock/job/gone"), Action::put("lock/result", "done")],
+        [grant("lock/job/1", 100), attached("lock/result", "lock/job/1")],
+    ] {
+        assert_eq!(run(&mut log, branch.clone())[1], Failed(ActionError::RolledBack), "{branch:?}");
+    }
 }
 
 #[test]

@@ -166,7 +166,23 @@ fn writes_key(action: &Action) -> bool {
 fn is_lenient(actions: &[Action]) -> bool {
     let is_of_lock = |action: &Action| action.key().starts_with(b"lock/") || action.key().starts_with(b"lock-queue/");
     let is_all = |name| actions.iter().all(|action| action.name() == name);
-    is_all("keep_alive") || is_all("revoke") || is_all("get") || actions.iter().all(is_of_lock)
+    is_all("keep_alive")
+        || is_all("revoke")
+        || is_all("get")
+        || (actions.iter().all(is_of_lock) && has_form_of_lock(actions))
+}
+
+fn has_form_of_lock(actions: &[Action]) -> bool {
+    let is_followed_by = |index: usize, name| {
+        actions.get(index + 1).is_some_and(|next| next.name() == name && next.lease() == actions[index].lease())
+    };
+    let changes_lock = |index: usize| match &actions[index] {
+        Action::Grant { .. } => is_followed_by(index, "keep_alive"),
+        Action::KeepAlive { .. } => is_followed_by(index, "put_with_lease"),
+        Action::Put { ttl: Ttl::After(_), .. } => true,
+        other => ["get", "del", "revoke", "put_with_lease"].contains(&other.name()),
+    };
+    actions.iter().all(|action| ["get", "keep_alive"].contains(&action.name())) || (0..actions.len()).all(changes_lock)
 }
 
 fn whole(text: &[u8]) -> Option<i64> {
