@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use synod_engine::kv::{NoticeContent, State};
+use synod_engine::kv::{NoticeContent, PrefixDelete, State};
 use synod_paxos::Slot;
 use synod_redis::database;
 use synod_redis::event::Event;
@@ -45,6 +45,8 @@ pub(super) struct Trackers {
     prefixes: BTreeMap<Bytes, Connections>,
     /// The changes up to this revision were handled, and this many after it.
     position: (u64, usize),
+    /// The large prefix deletes up to this revision were handled. Most of their changes come later.
+    deletes_after: u64,
     stale: BTreeMap<u64, Stale>,
     /// Keys that were added recently, with a starting revision that may lie before `position`. The changes since then
     /// must be searched again for them.
@@ -103,6 +105,7 @@ impl Trackers {
     pub(super) fn add(&mut self, connection: u64, interest: &Interest, since: u64, applied: u64) {
         if self.is_empty() {
             self.position = (applied, 0);
+            self.deletes_after = applied;
         }
         let (table, name) = self.table(interest);
         table.entry(name.clone()).or_default().insert(connection, since);
@@ -185,6 +188,43 @@ impl Trackers {
                 self.report(*connection, change.key(), change.revision());
             }
         }
+
+        for delete in deletes_after(state, *after) {
+            for (key, connections) in late.iter().filter(|(key, _)| delete.has(key)) {
+                for connection in concerned_by(delete, connections) {
+                    self.invalidate(connection, key);
+                }
+            }
+        }
+    }
+
+    /// Reports the keys of a large prefix delete, which are absent before their changes say so. A connection that follows a
+    /// prefix cannot be told their names, so it drops its whole cache. So do all if too many keys are tracked there.
+    fn report_delete(&mut self, delete: &PrefixDelete) {
+        let tracked = self.keys.range(delete.prefix.clone()..).take_while(|(key, _)| delete.has(key));
+        let mut work = 0;
+        for (key, connections) in tracked {
+            for connection in concerned_by(delete, connections) {
+                self.stale.entry(connection).or_default().add(key, None);
+            }
+
+            work += connections.len();
+            if work > TURN_WORK_MAX {
+                return self.invalidate_everyone();
+            }
+        }
+
+        for (name, connections) in &self.prefixes {
+            let mut stored = (0..database::COUNT).map(|db| database::stored_key(db, name));
+            if stored.any(|stored| delete.has(&stored) || delete.prefix.starts_with(&stored)) {
+                self.stale.extend(concerned_by(delete, connections).map(|connection| (connection, Stale::Everything)));
+            }
+        }
+    }
+
+    fn invalidate_everyone(&mut self) {
+        let tracking = self.keys.values().chain(self.prefixes.values()).flat_map(Connections::keys);
+        self.stale.extend(tracking.map(|connection| (*connection, Stale::Everything)));
     }
 
     fn report(&mut self, connection: u64, key: &[u8], revision: u64) {
@@ -200,6 +240,10 @@ impl Trackers {
         }
 
         self.check_late_interests(state);
+        for delete in deletes_after(state, self.deletes_after) {
+            self.report_delete(delete);
+        }
+        self.deletes_after = state.revision();
 
         // One revision can have any number of changes, so a turn may end within it. A position is therefore the last
         // revision that is complete, and the number of changes handled after it. `self.position` moves to the end of all
@@ -207,8 +251,7 @@ impl Trackers {
         let (after, handled) = std::mem::replace(&mut self.position, (state.revision(), 0));
         let Some(changes) = state.changes_after(after) else {
             // The node has forgotten these changes, so any cached key may be stale.
-            let tracking = self.keys.values().chain(self.prefixes.values()).flat_map(Connections::keys);
-            self.stale.extend(tracking.map(|connection| (*connection, Stale::Everything)));
+            self.invalidate_everyone();
             return self.stale.keys().copied().collect();
         };
 
@@ -246,6 +289,16 @@ impl Trackers {
     }
 }
 
+/// The large prefix deletes whose own revision is after `revision`, newest first.
+fn deletes_after(state: &State, revision: u64) -> impl Iterator<Item = &PrefixDelete> {
+    state.prefix_deletes().rev().take_while(move |delete| delete.revision >= revision)
+}
+
+/// The connections whose interest began before `delete`.
+fn concerned_by(delete: &PrefixDelete, connections: &Connections) -> impl Iterator<Item = u64> {
+    connections.iter().filter(|(_, since)| **since <= delete.revision).map(|(connection, _)| *connection)
+}
+
 /// The entries whose names are prefixes of `name`, in at most one search for each of its bytes.
 fn matching<'a, T>(prefixes: &'a BTreeMap<Bytes, T>, name: &'a [u8]) -> impl Iterator<Item = &'a T> {
     let mut end = Bound::Included(name);
@@ -267,6 +320,39 @@ fn matching<'a, T>(prefixes: &'a BTreeMap<Bytes, T>, name: &'a [u8]) -> impl Ite
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn large_prefix_delete_invalidates_before_its_keys_are_removed() {
+        use synod_engine::kv::testing::ClientLog;
+        use synod_engine::kv::{Action, Op, Txn};
+        use synod_proto::versions::Capability;
+
+        let mut log = ClientLog::new();
+        log.upgrade(Capability::PrefixDeletes.version());
+        for first in [1_000, 2_000] {
+            let puts = (first..first + 1_000).map(|key| Action::put(format!("a/{key}"), ""));
+            log.write(Op::Txn(Box::new(Txn::default().then(puts))));
+        }
+
+        let before = log.state.revision();
+        let last = Bytes::from("a/2999");
+        let mut trackers = Trackers::default();
+        let keys = [last.clone(), "b".into()].map(Interest::Key);
+        let prefixes = ["a/29", "b"].map(|prefix| Interest::Prefix(prefix.into()));
+        for (connection, interest) in (1..).zip(keys.iter().chain(&prefixes)) {
+            trackers.add(connection, interest, before, before);
+        }
+
+        let after = log.write(Op::DelPrefix { prefix: "a/".into() }).revision;
+        assert_eq!(trackers.advance(&log.state), [1, 3]);
+        assert!(matches!(trackers.take(1), Some(Stale::Keys(keys, _)) if keys.keys().eq([&last])));
+        assert_eq!(trackers.take(3), Some(Stale::Everything));
+
+        // The reply to a read from before the delete arrives only now.
+        trackers.add(5, &keys[0], after, after);
+        trackers.look_back(5, last, before);
+        assert_eq!(trackers.advance(&log.state), [5]);
+    }
 
     #[test]
     fn all_prefixes_of_a_name_are_found_among_their_neighbours() {
