@@ -196,6 +196,11 @@ impl Run {
             self.overlap(leader, flush);
         }
         for _ in 0..100 {
+            // A snapshot also needs a newer key, which lies among the flushed ones.
+            if matches!(disturbance, Disturbance::StartFromSnapshot) {
+                let put = format!("put k{} {}", KEYS - 1, self.rng.u64(..));
+                self.send(leader, Port::Debug, &put);
+            }
             if is_removing(&self.scenario, leader) {
                 break;
             }
@@ -264,8 +269,6 @@ impl Run {
     }
 
     fn start_from_snapshot(&mut self, node: NodeId) {
-        // The snapshot also gets a newer key, which lies among the flushed ones.
-        self.scenario.command(node, &format!("put k{} newer", KEYS - 1), PATIENCE);
         self.scenario.isolate(node);
         self.scenario.run_for(20 * MS);
         self.scenario.command(node, "snapshot", PATIENCE);
