@@ -53,6 +53,7 @@ pub use cost::overheads::{Overheads, string_usage};
 pub(crate) use cost::replaced::ReplacedKeys;
 pub(crate) use cost::unloaded::{entry_usage, item_usage};
 pub use cost::usage::ATTACHMENT_OVERHEAD_BYTES;
+pub(crate) use cost::work::COUNTED_KEY_BYTES;
 pub(crate) use cost::{COMMAND_HEAD_BYTES, UNIT_BYTES_MAX};
 pub use data::expiry::{Expiry, LeaseNumber, Lifetime};
 pub use data::found::{Found, Value};

@@ -5,7 +5,7 @@
 //!
 //! Not here: what counts as work (`kv::cost::work`), and the work of running programs (`clients`).
 
-use crate::kv::Work;
+use crate::kv::{COUNTED_KEY_BYTES, Work};
 use crate::timer::time_of;
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const TURN_STEPS: u64 = 1_000_000;
 const BYTES_PER_STEP: u64 = 16;
 /// Steps for a key that changes or expires.
 const KEY_STEPS: u64 = 256;
-/// Steps for a key that is read to count it for a new limit or cache.
-const COUNTED_KEY_STEPS: u64 = 16;
+/// Steps for a key that is read to count it.
+const COUNTED_KEY_STEPS: u64 = COUNTED_KEY_BYTES as u64 / BYTES_PER_STEP;
 /// An entry with up to this much work is applied well within an election timeout.
 const UNANNOUNCED_STEPS: u64 = 8 * TURN_STEPS;
 /// The longest pause for one entry. Its estimate counts a string once for each change, so it can be far too high.
@@ -72,7 +72,7 @@ impl WorkMeter {
 
     /// An entry of `entry_bytes` has taken `work`.
     pub(super) fn on_applied(&mut self, work: Work, entry_bytes: usize) {
-        self.steps += work.keys * KEY_STEPS + self.steps_for(work.bytes);
+        self.steps += work.keys * KEY_STEPS + work.counted_keys * COUNTED_KEY_STEPS + self.steps_for(work.bytes);
         self.copied_bytes += work.bytes.saturating_sub(entry_bytes as u64);
     }
 

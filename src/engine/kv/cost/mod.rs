@@ -15,7 +15,7 @@ pub(super) mod overheads;
 pub(super) mod replaced;
 pub(super) mod unloaded;
 pub(super) mod usage;
-mod work;
+pub(super) mod work;
 
 use crate::kv::state::State;
 use open_values::OpenLength;

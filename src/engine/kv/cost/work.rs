@@ -17,9 +17,12 @@ use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::{ACTIONS_MAX, Action};
 
-/// Copying so many bytes takes about as long as removing a key, and as counting one.
+/// Copying so many bytes takes about as long as removing a key.
 const REMOVED_KEY_BYTES: usize = 1024;
-const COUNTED_KEY_BYTES: usize = 64;
+/// The same for reading a key to count it: for a prefix delete, a new limit or a new cache.
+pub(crate) const COUNTED_KEY_BYTES: usize = 256;
+/// Probing so many keys takes about a millisecond, and counting them needs an announced pause.
+const PROBED_KEYS_MAX: usize = 1 << 19;
 
 /// Which bytes an estimate counts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,12 +67,12 @@ impl State {
         }
     }
 
-    /// A prefix delete copies nothing, so these are the bytes that would take as long. Only a walk shows how many keys a large
-    /// one has, so all keys of the store count.
+    /// A prefix delete copies nothing, so these are the bytes that would take as long. If it has more keys than are probed,
+    /// all keys of the store count.
     #[cold]
     fn work_of_prefix_delete(&self, prefix: &[u8]) -> usize {
-        let is_large = self.store().has_more_keys_than(prefix, ACTIONS_MAX);
-        let counted_keys = if is_large { self.keys() } else { 0 };
+        let probed = self.store().walked_keys(prefix, PROBED_KEYS_MAX);
+        let counted_keys = if probed < PROBED_KEYS_MAX { probed } else { self.keys() };
         ACTIONS_MAX * REMOVED_KEY_BYTES + counted_keys * COUNTED_KEY_BYTES
     }
 

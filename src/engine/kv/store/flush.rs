@@ -35,7 +35,7 @@ impl Store {
         for flush in self.flushes_of(bits) {
             self.totals.databases[usize::from(flush.db)] = KeyCount::default();
             self.flushes.count_flushed(Some(flush.db), flush.keys);
-            self.flushes.begin_flush(flush, BTreeSet::new(), self.history.oldest(self.revision));
+            self.flushes.begin_flush(flush, self.history.oldest(self.revision));
             self.note_emptied(&Scope::Database(flush.db));
         }
     }
@@ -80,7 +80,7 @@ impl Store {
         // The program has not seen the keys that were due, so its effects have left them out.
         let left = Vec::from_iter(left.into_iter().map(Stored::to_key));
         self.remove_in_revisions(&left, u64::MAX);
-        self.flushes.begin_flush(flush, newer, self.history.oldest(self.revision));
+        self.flushes.add_finished_flush(flush, newer, self.history.oldest(self.revision));
     }
 
     /// Takes one step of the removal, before `commands` run. It stops early at `revision_max`.

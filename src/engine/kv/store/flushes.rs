@@ -152,18 +152,32 @@ impl Flushes {
         *self.stored_keys.entry(owner).or_default() += keys;
     }
 
-    /// `flush` makes all keys of its database flushed, except for the `newer` ones. It takes over those that an earlier flush
-    /// has left. The history begins at `oldest_revision`.
-    pub(super) fn begin_flush(&mut self, flush: Flush, newer: BTreeSet<Key>, oldest_revision: u64) {
+    /// `flush` makes all keys of its database flushed. It takes over those that an earlier flush has left. The history begins
+    /// at `oldest_revision`.
+    pub(super) fn begin_flush(&mut self, flush: Flush, oldest_revision: u64) {
+        self.replace_flush(flush, Leftover::of_flush(flush), oldest_revision);
+    }
+
+    /// As [`Flushes::begin_flush`], for a flush whose own keys are gone, and after which the `newer` ones were written. The keys
+    /// that it takes over keep their cutoff: no watch is told that it has emptied their range.
+    pub(super) fn add_finished_flush(&mut self, flush: Flush, newer: BTreeSet<Key>, oldest_revision: u64) {
+        let mut leftover = Leftover { newer, ..Leftover::of_flush(flush) };
+        if let Some(earlier) = self.leftovers.iter().find(|earlier| earlier.scope == leftover.scope) {
+            leftover.cutoff.revision = earlier.cutoff.revision;
+        }
+        self.replace_flush(flush, leftover, oldest_revision);
+    }
+
+    fn replace_flush(&mut self, flush: Flush, leftover: Leftover, oldest_revision: u64) {
         self.set_record(flush);
 
         // Of the flushes before the history, the last one covers all keys that the others do.
         let recent = self.recent.entry(flush.db).or_default();
         recent.drain(..recent.partition_point(|before| *before < oldest_revision).saturating_sub(1));
 
-        self.leftovers.retain(|leftover| leftover.scope != Scope::Database(flush.db));
+        self.leftovers.retain(|earlier| earlier.scope != leftover.scope);
         if let Some(&keys @ 1..) = self.stored_keys.get(&Some(flush.db)) {
-            self.leftovers.push(Leftover { keys, newer, ..Leftover::of_flush(flush) });
+            self.leftovers.push(Leftover { keys, ..leftover });
         }
     }
 

@@ -36,11 +36,14 @@ pub(super) enum Scope {
     },
 }
 
-/// The stored keys of a scope whose version is not above a cutoff. Other leftovers may have some of them too.
+/// The stored keys of a scope whose version is not above `version_max`. Other leftovers may have some of them too.
 #[derive(Clone, Debug)]
 pub(super) struct Leftover {
     pub(super) scope: Scope,
+    /// When its keys became absent.
     pub(super) cutoff: Cutoff,
+    /// The revision of its record. The cutoff is earlier if the record has only taken over the keys of an earlier flush.
+    pub(super) version_max: u64,
     /// Their number, which is above 0.
     pub(super) keys: u64,
     /// None of them is below this key.
@@ -100,7 +103,14 @@ impl Leftover {
     }
 
     fn new(scope: Scope, cutoff: Cutoff) -> Leftover {
-        Leftover { scope, cutoff, keys: 0, start: Key::from(&[][..]), newer: BTreeSet::new() }
+        Leftover {
+            scope,
+            cutoff,
+            version_max: cutoff.revision,
+            keys: 0,
+            start: Key::from(&[][..]),
+            newer: BTreeSet::new(),
+        }
     }
 
     pub(super) fn is_of_flush(&self) -> bool {
@@ -109,7 +119,7 @@ impl Leftover {
 
     /// Whether `stored` is one of its keys.
     pub(super) fn covers(&self, stored: &Stored) -> bool {
-        stored.version() <= self.cutoff.revision && self.scope.has(stored.key())
+        stored.version() <= self.version_max && self.scope.has(stored.key())
     }
 
     /// Whether `key` is in the part of the scope that may still have its keys.

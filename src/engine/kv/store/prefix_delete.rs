@@ -17,9 +17,6 @@ use synod_paxos::LogTime;
 use synod_proto::kv::command::Refusal;
 use synod_proto::kv::txn::ACTIONS_MAX;
 
-/// Counting so many keys takes about as long as removing one.
-const COUNTED_KEYS_PER_REMOVAL: u64 = 64;
-
 /// A prefix delete that is decided.
 #[derive(Debug)]
 pub(in crate::kv) struct Deletion {
@@ -58,6 +55,15 @@ impl Store {
         self.unflushed_keys_of(&scope).nth(keys).is_some()
     }
 
+    /// The number of keys that a delete of `prefix` would walk to count them, or `limit` if there are more. This reads no key.
+    pub(in crate::kv) fn walked_keys(&self, prefix: &[u8], limit: usize) -> usize {
+        if !self.has_more_keys_than(prefix, ACTIONS_MAX) {
+            return 0;
+        }
+        let scope = Scope::of_prefix(Bytes::copy_from_slice(prefix));
+        scope.bounds_from(b"").flat_map(|bounds| self.map.range(bounds)).take(limit).count()
+    }
+
     /// Decides the delete of `prefix` at `now`. A large one is refused while too many others are unfinished.
     pub(in crate::kv) fn decide_prefix_delete(&self, prefix: &[u8], now: LogTime) -> Result<Deletion, Refusal> {
         let prefix = Bytes::copy_from_slice(prefix);
@@ -82,7 +88,7 @@ impl Store {
     /// Makes a delete take effect. It takes one revision, or none if no key was present.
     pub(in crate::kv) fn commit_prefix_delete(&mut self, deletion: Deletion) {
         let Deletion { prefix, present_keys, first, census } = deletion;
-        self.work.keys += census.as_ref().map_or(0, |census| census.stored_keys / COUNTED_KEYS_PER_REMOVAL);
+        self.work.counted_keys += census.as_ref().map_or(0, |census| census.stored_keys);
         if present_keys == 0 {
             return;
         }

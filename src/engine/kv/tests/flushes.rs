@@ -318,6 +318,21 @@ fn flush_in_a_transaction_spares_its_later_writes_among_flushed_keys() {
 }
 
 #[test]
+fn flush_in_a_transaction_is_no_change_of_keys_that_were_flushed_before() {
+    let mut log = with_keys(3_000);
+    let before = log.state.revision();
+    flush(&mut log, 1);
+    let between = log.write(put("k0000", "between")).revision;
+    log.run(|view| flush_in_transaction(view, 1));
+
+    let has_changed = |log: &Programs| log.view().any_changed(&[("k2999".into(), between)]).unwrap();
+    assert!(log.state.has_flushed_keys() && !has_changed(&log));
+    finish_removal(&mut log);
+    assert!(!has_changed(&log));
+    assert_eq!(log.state.changes_after(between).unwrap().last().unwrap().flushed_after(), Some(before));
+}
+
+#[test]
 fn flush_in_a_transaction_follows_no_write_of_its_program() {
     let log = with_keys(1);
     let mut view = log.view();

@@ -110,6 +110,17 @@ fn write_in_the_entry_of_a_delete_finds_no_old_key() {
 }
 
 #[test]
+fn work_of_a_delete_depends_only_on_its_own_keys() {
+    let work = |other_keys| {
+        let log = with_prefixes(&[("a/", 2_000), ("b/", other_keys)]);
+        ["a/1", "a/"].map(|prefix| log.state.rebuilt_bytes(&delete_op(prefix), |_| OpenLength::default(), |_| false))
+    };
+    let [small, large] = work(0);
+    assert_eq!(large - small, 2_000 * COUNTED_KEY_BYTES);
+    assert_eq!(work(3_000), [small, large]);
+}
+
+#[test]
 fn smaller_delete_finishes_first() {
     let mut log = with_prefixes(&[("a/", 9_000), ("b/", 1_500)]);
     delete(&mut log, "a/");
