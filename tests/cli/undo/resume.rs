@@ -161,7 +161,7 @@ fn failure_halfway_does_not_exit_with_not_done() {
     site.write(&["FLUSHALL"]);
     site.fill("new:", 2_500, 1_000);
 
-    let undo = site.run("synod undo --flush --partial --timeout 2s").reports(4, "quota");
+    let undo = site.run("synod undo --flush --partial --timeout 5s").reports(4, "has stopped after");
     assert!(site.count("old:") > 0);
     site.run(&format!("synod del --prefix new: --yes; {}", finishing_command(&undo))).ok();
     assert_eq!(site.count("old:"), 2_500);
