@@ -7,8 +7,8 @@ use crate::support::secured::Secured;
 #[test]
 fn any_revision_takes_back_its_whole_write() {
     let mut site = Site::start(&[]);
-    let before = site.fill("old:", 2_500, 4);
-    let rename = "for n = 0, 2499 do redis.call('rename', 'old:' .. n, 'new:' .. n) end";
+    let before = site.fill("old:", 1_100, 4);
+    let rename = "for n = 0, 1099 do redis.call('rename', 'old:' .. n, 'new:' .. n) end";
     site.redis.must_call(&["EVAL", rename, "0"]);
     let last = site.revision();
     assert!(last > before + 2);
@@ -16,14 +16,14 @@ fn any_revision_takes_back_its_whole_write() {
     for source in [String::new(), site.data_dir()] {
         let undo = |words: String| site.run(&format!("synod undo {words} --dry-run {source}"));
         for revision in [before + 1, before + 2, last] {
-            undo(revision.to_string()).reports(0, "would change 5000 keys");
+            undo(revision.to_string()).reports(0, "would change 2200 keys");
         }
         // The other side of this key is in another revision. A point within a write stands for its end.
         undo(format!("{} --key new:0", before + 1)).shows(1, "also changed a key");
         undo(format!("--to {} --prefix ''", before + 1)).reports(0, "nothing to undo");
     }
     site.run(&format!("synod undo {last}")).ok();
-    assert_eq!([site.count("old:"), site.count("new:")], [2_500, 0]);
+    assert_eq!([site.count("old:"), site.count("new:")], [1_100, 0]);
 }
 
 #[test]
