@@ -402,12 +402,16 @@ impl DataCommand {
 
     /// Whether the command creates a lease, and names neither its id nor a prefix.
     pub fn lacks_lease_prefix(&self) -> bool {
-        matches!(self, DataCommand::Lease { command: LeaseCommand::Grant { prefix: None, id: None, .. } })
+        let DataCommand::Lease { command } = self else { return false };
+        matches!(command, LeaseCommand::Grant { prefix: None, id: None, .. } | LeaseCommand::Run { prefix: None, .. })
     }
 
     /// Gives such a command the prefix that its user owns.
     pub fn place_lease(&mut self, owned: &[u8]) {
-        if let DataCommand::Lease { command: LeaseCommand::Grant { prefix: prefix @ None, id: None, .. } } = self {
+        if self.lacks_lease_prefix()
+            && let DataCommand::Lease { command: LeaseCommand::Grant { prefix, .. } | LeaseCommand::Run { prefix, .. } } =
+                self
+        {
             *prefix = Some(Bytes::copy_from_slice(owned));
         }
     }
