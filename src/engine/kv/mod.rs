@@ -47,7 +47,7 @@ pub use collection::tree::{Range as TreeRange, Tree};
 pub use collection::{Collection, HoldsCollection, field_ttls};
 pub use cost::WriteCost;
 pub(crate) use cost::footprint::native_footprint;
-pub(crate) use cost::limit_growth::LimitGrowth;
+pub(crate) use cost::limit_growth::{Growth, LimitGrowth};
 pub(crate) use cost::open_values::{OpenLength, OpenValues};
 pub use cost::overheads::{Overheads, string_usage};
 pub(crate) use cost::replaced::ReplacedKeys;
