@@ -20,7 +20,10 @@ class Team:
         self.cluster = cluster
         admin = cluster.directory / "certs/user-admin"
         self.variables = {"SYNOD_URLS": cluster.urls(scheme="https"), "SYNOD_TLS_CA": str(admin / "ca.crt")}
-        self.admin = self.variables | {"SYNOD_TLS_CERT": str(admin / "tls.crt"), "SYNOD_TLS_KEY": str(admin / "tls.key")}
+        self.admin = self.variables | {
+            "SYNOD_TLS_CERT": str(admin / "tls.crt"),
+            "SYNOD_TLS_KEY": str(admin / "tls.key"),
+        }
         self.variables["SYNOD_SECRET"] = self.as_admin("user", "add", "team", "own=team/").strip()
 
     def as_admin(self, *words: str) -> str:
