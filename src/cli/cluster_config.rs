@@ -72,6 +72,11 @@ impl Editor {
         Ok(Editor { client: global.client()?, global, as_voter })
     }
 
+    /// Whether this connection claims its right by a voter's certificate.
+    pub(super) fn is_voter(&self) -> bool {
+        self.as_voter
+    }
+
     /// The flags of this connection.
     pub(super) fn global(&self) -> &Global {
         &self.global

@@ -5,7 +5,7 @@
 //! ([`synod_engine::storage::backup`]).
 
 use super::data_file::{self, DataFile};
-use super::restore_config::ConfigFlags;
+use super::restore_config::{Chosen, ConfigFlags};
 use super::restore_owner::Owner;
 use super::saved_ttls::Expiries;
 use super::{CliError, CliResult, Exit, Global, Output};
@@ -21,7 +21,8 @@ use synod_command::text::escape;
 use synod_engine::kv::item::Summary;
 use synod_engine::storage::restore::{self, Restore, RestoreError};
 use synod_engine::storage::snapshot::Header;
-use synod_engine::storage::{Disk, Failure, OpenError, backup};
+use synod_engine::storage::{Disk, Failure, Files, OpenError, backup};
+use synod_node::USERS_NAME;
 
 /// Create the data directories of a new cluster from a backup
 ///
@@ -123,7 +124,7 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
         file.map_err(|source| refusal(Failure::new("read", name.clone(), source).into()))
     };
     let (header, saved) = backup::cluster_config(reopen()?, &name).map_err(refusal)?;
-    let cluster_config = args.config.choose(&header, saved)?;
+    let Chosen { config: cluster_config, needs_users_file, notes } = args.config.choose(&header, saved)?;
     let choices = backup::Choices { min_revision: args.min_revision.unwrap_or(0), cluster_config };
     let proven = backup::prove_with(reopen()?, &name, &choices).map_err(refusal)?;
     let expiries = Expiries::count(reopen()?, &name).map_err(refusal)?;
@@ -133,8 +134,10 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
         written.map_err(target_refusal)?;
     }
     while let Some(target) = targets.pop_front() {
-        target.finish().map_err(target_refusal)?;
+        target.finish(needs_users_file).map_err(target_refusal)?;
     }
+
+    notes.iter().for_each(print_note);
     Ok((proven.header, expiries))
 }
 
@@ -169,11 +172,19 @@ impl Target<'_> {
         Ok(Target { path, restore, owner })
     }
 
-    fn finish(self) -> Result<(), RestoreError> {
+    fn finish(self, needs_users_file: bool) -> Result<(), RestoreError> {
+        let mut names = self.restore.names()?;
+        if needs_users_file {
+            let disk = Disk::new(self.path);
+            let created = disk.create(USERS_NAME).and_then(|_| disk.sync_directory());
+            created.map_err(|error| Failure::new("create", disk.path(USERS_NAME), error))?;
+            names.push(USERS_NAME.into());
+        }
+
         if let Some(owner) = &self.owner {
             let directory = self.path.display();
             let user = owner.user;
-            match owner.give(&self.restore.names()?) {
+            match owner.give(&names) {
                 Ok(()) => print_note(format_args!("{directory} and its files belong to user {user}")),
                 Err(error) => print_error(&format!("warning: cannot give {directory} to user {user}: {error}")),
             }

@@ -18,7 +18,8 @@ use synod_gateway::config::{Config, Protection};
 use synod_proto::cluster_config::StoredConfig;
 
 const TLS_NAME: &str = "NEEDS_TLS";
-const USERS_NAME: &str = "NEEDS_USERS";
+/// While its directory has this file, a node does not start without `--users`. `synod restore` also creates it.
+pub const USERS_NAME: &str = "NEEDS_USERS";
 
 /// The protection that a start lacks, with the data directory.
 #[derive(Debug, thiserror::Error)]
@@ -31,14 +32,15 @@ pub enum LessSecure {
     NoTls(String),
     /// The node had users.
     #[error(
-        "the node in {0} had users at its last start, and now has no users file: give --users FILE again, or let every \
+        "the node in {0} had users at its last start, or was restored with some, and now has no users file: give --users FILE again, or let every \
          certificate read and write all keys with --users off (SYNOD_USERS=off)"
     )]
     NoUsers(String),
     /// The state has users.
     #[error(
         "the cluster of the node in {0} has users, so the node must require TLS: give --tls-cert, --tls-key and --tls-ca, \
-         without --tls-mode. To turn TLS off, first run `synod user remove --all` while this node is up"
+         without --tls-mode. To turn TLS off, first run `synod user remove --all` while this node is up, or \
+         repeat a restore with `--users off`"
     )]
     UsersWithoutTls(String),
 }

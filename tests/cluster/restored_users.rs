@@ -87,11 +87,68 @@ fn nodes_that_were_restored_with_different_choices_found_no_cluster() {
 }
 
 #[test]
-fn backup_of_an_older_release_takes_no_users_or_settings() {
+fn deployment_that_is_newer_than_the_backup_revives_no_secret() {
+    let place = directory();
+    let mut secured = Secured::start(1, &[], &[]);
+    fs::copy(&secured.users_file, place.path().join("deployed")).expect("it can be copied");
+    let cluster = &mut secured.cluster;
+    let variables = cluster.variables();
+    let run = |line: &str| synod(line.split(' ')).envs(variables.clone()).current_dir(&place).run();
+    run("backup old.snap").ok();
+    run("user add shop read --users deployed").ok();
+    run("user apply deployed --if-changed").ok();
+    run("user add-secret shop").ok();
+    run("user drop-secret shop").ok();
+    let today = run("user list --file").ok().stdout;
+    fs::write(place.path().join("today"), &today).expect("it can be written");
+
+    cluster.kill_node(1);
+    fs::remove_dir_all(cluster.data_dir(1)).expect("it exists");
+    run(&format!("restore old.snap --users today --data-dir {}", cluster.data_dir(1).display())).ok();
+    cluster.start_node(1).expect("it starts");
+    cluster.wait_for_quorum(1);
+
+    run("user apply deployed --if-changed").reports(0, "has not changed");
+    run("user apply deployed").reports(3, "a secret that was dropped");
+    assert_eq!(run("user list --file").ok().stdout, today);
+}
+
+#[test]
+fn restore_names_open_access_and_eviction_and_can_turn_users_off() {
+    let place = directory();
+    let old = start_cluster(1, &[TLS, "--evict", "db=1"]);
+    let run = |line: &str| synod(line.split(' ')).envs(old.variables()).current_dir(&place).run();
+    run("backup open.snap").ok();
+    run("user add bob read").ok();
+    run("backup users.snap").ok();
+    run("restore open.snap --data-dir open").reports(0, "--users FILE").reports(0, "evict=db=1");
+
+    let mut plain = prepare(1, &[]);
+    let restore = format!("restore users.snap --users off --set evict= --data-dir {}", plain.data_dir(1).display());
+    assert_eq!(run(&restore).ok().stderr, "");
+    plain.start_node(1).expect("it starts");
+    plain.wait_for_quorum(1);
+    plain.synod(["put", "color", "blue"]).run().ok();
+}
+
+#[test]
+fn backup_of_an_older_release_takes_its_users_from_the_nodes() {
     let place = directory();
     let run = |line: &str| synod(line.split(' ')).current_dir(&place).run_with(golden_backup());
     run("inspect --users -").reports(1, "keeps no users");
-    run("restore - --data-dir data --set count-downtime=false").reports(3, "their users file and flags");
-    run("restore - --data-dir data --users users").reports(3, "their users file and flags");
-    run("restore - --data-dir data --users backup").ok();
+    run("restore - --data-dir data --set count-downtime=false").reports(3, "with their flags");
+    run("restore - --data-dir data --users backup").reports(0, "every client has all rights");
+
+    let users = place.path().join("users").display().to_string();
+    run(&format!("user add admin admin --no-secret --users {users}")).ok();
+    let mut cluster = prepare(1, &[TLS]);
+    let data = cluster.data_dir(1).display().to_string();
+    run(&format!("restore - --data-dir {data} --users {users}")).reports(0, "as its --users");
+    cluster.start_node(1).expect("its process starts");
+    assert_eq!(cluster.wait_for_end(1).code(), Some(2));
+    cluster.wait_for_line(&["has no users file"]);
+
+    cluster.set_flags([SMALL[0], SMALL[1], "--users", &users].map(String::from).into());
+    cluster.start_node(1).expect("it starts");
+    cluster.wait_for_quorum(1);
 }

@@ -28,6 +28,14 @@ fn printed_command_reverses_a_change() {
 }
 
 #[test]
+fn founding_value_can_return_even_if_it_looks_like_a_mistake() {
+    let cluster = start_cluster(1, &["--evict", "2,cache:"]);
+    settings(&cluster, "set evict=").reports(0, " evict=2,cache:\n");
+    settings(&cluster, "set evict=3,cache: --yes").reports(2, "looks like a mistake");
+    settings(&cluster, "set evict=2,cache: --yes").ok();
+}
+
+#[test]
 fn wrong_assignment_changes_nothing() {
     let cluster = start_cluster(1, &[]);
     let before = settings(&cluster, "").ok().stdout;
@@ -75,6 +83,7 @@ fn deployment_applies_only_what_it_has_changed() {
     settings(&cluster, "").shows(0, "evict=db=2\nlimit=a/:2MiB,own/:1MiB\n");
 
     settings(&cluster, "apply limit=a/:1MiB").ok();
+    assert_eq!(deploy("evict=db=1 limit=a/:1MiB"), "");
     settings(&cluster, "").shows(0, "evict=\nlimit=a/:1MiB\n");
 }
 

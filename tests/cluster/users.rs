@@ -108,6 +108,7 @@ fn outdated_file_revives_nobody() {
     secured.synod("ann", "user check - --timeout 3s").run_with(&old).shows(1, "synod user apply");
 
     with_file("user apply -", &old).reports(3, "bob was removed");
+    with_file("user apply - --if-changed", &new).ok();
     with_file("user apply - --if-changed", &old).reports(3, "--reuse-name");
     assert_eq!(names(&secured.cluster), "admin ann eve");
     with_file("user apply - --reuse-name", &old).shows(0, "add bob: read");
@@ -120,6 +121,9 @@ fn unchanged_file_keeps_what_commands_have_changed() {
     admin(&secured.cluster, "user add ann read").run().ok();
     admin(&secured.cluster, "user apply - --if-changed").run_with(&founding).reports(0, "has not changed");
     assert_eq!(names(&secured.cluster), "admin ann bob");
+
+    admin(&secured.cluster, "user apply -").run_with(founding.replace(" read\n", "\n")).shows(0, "read -> no rights");
+    admin(&secured.cluster, "user apply - --if-changed").run_with(&founding).reports(0, "has not changed");
 
     admin(&secured.cluster, "user apply - --if-changed").run_with(founding + "eve no-secret\n").ok();
     assert_eq!(names(&secured.cluster), "admin bob eve");
@@ -137,6 +141,7 @@ fn voter_lets_an_operator_back_in() {
     let as_node =
         |line| admin(&secured.cluster, line).env("SYNOD_TLS_CERT", &certificate).env("SYNOD_TLS_KEY", &key).run();
     as_node("user add rescue admin").reports(3, "");
+    as_node("settings set redis-flush=off --as-voter").reports(0, "--as-voter redis-flush=on");
     let secret = as_node("user add rescue admin --as-voter").ok().stdout;
     with_secret(&secured.cluster, &secret, "user list").shows(0, "rescue");
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 use synod_engine::machine::CachePrefix;
 use synod_gateway::settings::{self, NAMES, SettingError};
-use synod_proto::cluster_config::{ClusterSettings, Scope};
+use synod_proto::cluster_config::{ClusterConfig, ClusterSettings, Scope};
 
 /// The one setting whose values change one by one.
 const LIMIT: &str = "limit";
@@ -41,8 +41,17 @@ impl FromStr for Assignment {
 }
 
 /// The settings after these assignments.
-pub(in crate::cli) fn assign(before: &ClusterSettings, assignments: &[Assignment]) -> CliResult<ClusterSettings> {
-    assign_by(settings::set, before, assignments)
+pub(in crate::cli) fn assign(before: &ClusterConfig, assignments: &[Assignment]) -> CliResult<ClusterSettings> {
+    assign_by(|values, name, value| set(&before.founding, values, name, value), &before.settings, assignments)
+}
+
+/// Changes one setting. Its founding value passes even if it looks like a mistake, so that every change can be reversed.
+fn set(founding: &ClusterSettings, values: &mut ClusterSettings, name: &str, value: &str) -> Result<(), SettingError> {
+    if value == settings::get(founding, name) {
+        settings::set_flag(values, name, value)
+    } else {
+        settings::set(values, name, value)
+    }
 }
 
 /// The defaults with these assignments. A value that looks like a mistake passes, because a founding flag may have had it.
@@ -51,7 +60,7 @@ pub(super) fn declared(assignments: &[Assignment]) -> CliResult<ClusterSettings>
 }
 
 fn assign_by(
-    set: fn(&mut ClusterSettings, &str, &str) -> Result<(), SettingError>,
+    set: impl Fn(&mut ClusterSettings, &str, &str) -> Result<(), SettingError>,
     before: &ClusterSettings,
     assignments: &[Assignment],
 ) -> CliResult<ClusterSettings> {
@@ -101,12 +110,13 @@ fn limit_of(values: &ClusterSettings, scope: &Scope) -> String {
 }
 
 /// The settings with the new values of `changes`, whatever they have in their place.
-pub(super) fn carry_over(current: &ClusterSettings, changes: &[Change]) -> CliResult<ClusterSettings> {
+pub(super) fn carry_over(config: &ClusterConfig, changes: &[Change]) -> CliResult<ClusterSettings> {
+    let current = &config.settings;
     let mut after = current.clone();
     for Change { name, new, scope, .. } in changes {
         let value = scope.as_ref().map_or_else(|| settings::get(current, name), |scope| limit_of(current, scope));
         if value != *new {
-            settings::set(&mut after, name, new).map_err(CliError::usage)?;
+            set(&config.founding, &mut after, name, new).map_err(CliError::usage)?;
         }
     }
     Ok(after)
@@ -132,13 +142,17 @@ mod tests {
         declared(&assignments(line)).unwrap()
     }
 
+    fn table(settings: &ClusterSettings) -> ClusterConfig {
+        ClusterConfig { settings: settings.clone(), ..ClusterConfig::default() }
+    }
+
     #[test]
     fn old_values_reverse_a_change() {
         let before = of("evict=db=1 limit=a/:1GiB,b/:2MiB");
         let line = "evict= limit=a/:none limit=b/:3MiB,db=2:1MiB redis-redeliver=none redis-keyspace-events=Ex";
-        let after = assign(&before, &assignments(line)).unwrap();
+        let after = assign(&table(&before), &assignments(line)).unwrap();
         let reverse: String = between(&before, &after).iter().map(|it| format!("{}={} ", it.name, it.old)).collect();
-        assert_eq!(assign(&after, &assignments(&reverse)).unwrap(), before);
+        assert_eq!(assign(&table(&after), &assignments(&reverse)).unwrap(), before);
     }
 
     #[test]
@@ -152,7 +166,7 @@ mod tests {
     fn only_changed_values_are_carried_over() {
         let changes = between(&of("evict=a redis-flush=off limit=a/:1MiB,b/:1MiB"), &of("evict=a limit=c/:1MiB"));
         let current = of("evict=b redis-flush=off limit=a/:2MiB,d/:1MiB");
-        assert_eq!(carry_over(&current, &changes).unwrap(), of("evict=b limit=c/:1MiB,d/:1MiB"));
+        assert_eq!(carry_over(&table(&current), &changes).unwrap(), of("evict=b limit=c/:1MiB,d/:1MiB"));
     }
 
     #[test]

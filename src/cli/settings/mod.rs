@@ -62,8 +62,8 @@ enum Action {
         /// The values that differ from the defaults; see below
         #[arg(value_name = "NAME=VALUE")]
         assignments: Vec<Assignment>,
-        /// Change only what differs from the last `apply`, or from the founding flags, and keep what `set` has changed
-        /// otherwise. Do nothing before `synod finish-upgrade`. For a step of every deployment
+        /// Change only what differs from the last run with this flag, or from the founding flags, and keep what was changed
+        /// by hand otherwise. Do nothing before `synod finish-upgrade`. For a step of every deployment
         #[arg(long)]
         if_changed: bool,
         #[command(flatten)]
@@ -90,7 +90,7 @@ pub(super) fn execute(global: &Global, args: &SettingsArgs) -> CliResult {
             let mut editor = Editor::connect(global, flags.voter.or(args.voter))?;
             let stored = editor.read()?;
             update(&mut editor, stored, flags, |config| {
-                Ok(ClusterConfig { settings: changes::assign(&config.settings, assignments)?, ..config.clone() })
+                Ok(ClusterConfig { settings: changes::assign(config, assignments)?, ..config.clone() })
             })
         }
         Some(Action::Apply { assignments, if_changed, flags }) => {
@@ -128,8 +128,8 @@ fn apply(editor: &mut Editor, assignments: &[Assignment], if_changed: bool, flag
         };
         let changes = changes::between(if if_changed { &applied } else { &config.settings }, &wanted);
 
-        let mut next = ClusterConfig { settings: changes::carry_over(&config.settings, &changes)?, ..config.clone() };
-        if wanted != applied {
+        let mut next = ClusterConfig { settings: changes::carry_over(config, &changes)?, ..config.clone() };
+        if if_changed && wanted != applied {
             next.applied_settings = changes::as_text(&wanted);
         }
         Ok(next)
@@ -170,7 +170,7 @@ fn update(
     if changes.is_empty() {
         print_note("no setting changes");
     } else if !flags.dry_run {
-        print_note(format_args!("to reverse this: {}", reverse(global, &changes)));
+        print_note(format_args!("to reverse this: {}", reverse(editor, &changes)));
         editor.await_members(slot, "it will follow once it catches up");
     }
     Ok(exit)
@@ -194,8 +194,11 @@ fn finish(global: &Global, flags: &ChangeFlags, changes: &[Change]) -> Exit {
 }
 
 /// The command that takes the changes back.
-fn reverse(global: &Global, changes: &[Change]) -> String {
-    let mut words = cluster_flags(global);
+fn reverse(editor: &Editor, changes: &[Change]) -> String {
+    let mut words = cluster_flags(editor.global());
+    if editor.is_voter() {
+        words.push("--as-voter".into());
+    }
     for Change { name, old, .. } in changes {
         let is_plain = old.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"=,:/._-".contains(&byte));
         words.push(format!("{name}={}", if is_plain { old.clone() } else { shell_word(old.as_bytes()) }));

@@ -27,7 +27,7 @@ pub(super) struct ApplyArgs {
     /// Let the file bring back removed users, whose certificates then work again, and dropped secrets
     #[arg(long)]
     reuse_name: bool,
-    /// Do nothing if this file was applied last, or before `synod finish-upgrade`. For a step of every deployment
+    /// Do nothing if the last run with this flag had the same file, or before `synod finish-upgrade`. For a step of every deployment
     #[arg(long)]
     if_changed: bool,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(super) fn run(global: &Global, args: &ApplyArgs) -> CliResult {
     let slot = editor.update(stored, subject, |config| {
         let before = users_of(config)?;
         changes.clear();
-        is_skipped = args.if_changed && before.was_applied_last(&wanted);
+        is_skipped = args.if_changed && before.was_deployed_last(&wanted);
         if is_skipped {
             return Ok(config.clone());
         }
@@ -60,7 +60,13 @@ pub(super) fn run(global: &Global, args: &ApplyArgs) -> CliResult {
         }
 
         let mut after = before.clone();
-        after.apply(&text, reuse_of(args.reuse_name)).map_err(|error| refusal(&name, &error))?;
+        let reuse = reuse_of(args.reuse_name);
+        let applied = if args.if_changed {
+            after.deploy(&text, reuse)
+        } else {
+            after.apply(&text, reuse)
+        };
+        applied.map_err(|error| refusal(&name, &error))?;
         changes = after.changes_since(&before);
         Ok(if args.dry_run { config.clone() } else { with_users(config, &after) })
     })?;

@@ -6,6 +6,7 @@
 //! removed ann
 //! dropped 8aeef4f82bb0ae1e
 //! file 4a1ca1bd9a3ba15b
+//! deployed 4a1ca1bd9a3ba15b
 //! last ops no-secret admin
 //! ```
 
@@ -17,6 +18,10 @@ use std::fmt;
 const DROPPED_SECRETS_MAX: usize = 4096;
 /// Most files that are remembered. The oldest after the first goes first.
 const FILES_MAX: usize = 1024;
+
+/// The beginnings of the comments that carry a dropped secret, and the deployment's file, through a users file to a restore.
+const DROPPED_COMMENT: &str = "# dropped secret: ";
+const DEPLOYED_COMMENT: &str = "# deployed file: ";
 
 /// The beginning of a SHA-256.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +35,8 @@ pub(super) struct History {
     pub(super) dropped_secrets: Vec<Fingerprint>,
     /// The founding file and the applied ones. The oldest comes first.
     pub(super) files: Vec<Fingerprint>,
+    /// The file that a deployment has applied last, or the founding one. A file that is applied by hand does not count.
+    pub(super) deployed: Option<Fingerprint>,
     /// The users of the file that was applied last, or of the founding one.
     pub(super) last_file: Option<Users>,
 }
@@ -68,6 +75,7 @@ impl History {
                 }
                 ("dropped", digits) => history.dropped_secrets.push(Fingerprint::from_hex(digits).ok_or(number)?),
                 ("file", digits) => history.files.push(Fingerprint::from_hex(digits).ok_or(number)?),
+                ("deployed", digits) => history.deployed = Some(Fingerprint::from_hex(digits).ok_or(number)?),
                 ("last", user) => {
                     first_of_last_file.get_or_insert(number);
                     last_file.push_str(user);
@@ -89,7 +97,11 @@ impl History {
         self.removed_names.extend(gone.map(|user| user.name.clone()));
 
         let dropped = before.lines().flat_map(UserLine::secrets).filter(|secret| !after.has_secret(*secret));
-        self.dropped_secrets.extend(dropped.map(Fingerprint::of_secret));
+        self.note_dropped(dropped.map(Fingerprint::of_secret));
+    }
+
+    fn note_dropped(&mut self, secrets: impl Iterator<Item = Fingerprint>) {
+        self.dropped_secrets.extend(secrets);
         let excess = self.dropped_secrets.len().saturating_sub(DROPPED_SECRETS_MAX);
         self.dropped_secrets.drain(..excess);
     }
@@ -102,9 +114,35 @@ impl History {
         self.dropped_secrets.retain(|secret| !in_use.contains(secret));
     }
 
-    /// Remembers that a file with these users was applied.
-    pub(super) fn note_file(&mut self, users: &Users) {
-        let file = Fingerprint::of_users(users);
+    /// The text, which must end with a line break, with comments about this history in place of any earlier ones.
+    pub(super) fn with_comments(&self, text: &str) -> String {
+        let is_outdated = |line: &str| line.starts_with(DROPPED_COMMENT) || line.starts_with(DEPLOYED_COMMENT);
+        let mut text: String = text.split_inclusive('\n').filter(|line| !is_outdated(line)).collect();
+
+        let dropped = self.dropped_secrets.iter().map(|secret| (DROPPED_COMMENT, *secret));
+        for (comment, fingerprint) in dropped.chain(self.deployed.map(|file| (DEPLOYED_COMMENT, file))) {
+            text += &format!("{comment}{}\n", hex::encode(fingerprint.0));
+        }
+        text
+    }
+
+    /// Takes over what [`History::with_comments`] has written, perhaps for a later history.
+    pub(super) fn read_comments(&mut self, text: &str) {
+        let after = |comment: &'static str| {
+            text.lines().filter_map(move |line| Fingerprint::from_hex(line.strip_prefix(comment)?.trim_end()))
+        };
+
+        let mut known = BTreeSet::from_iter(self.dropped_secrets.iter().copied());
+        self.note_dropped(after(DROPPED_COMMENT).filter(|secret| known.insert(*secret)));
+
+        if let Some(file) = after(DEPLOYED_COMMENT).next_back() {
+            self.deployed = Some(file);
+            self.note_file(file); // the nodes may have it as their `--users`
+        }
+    }
+
+    /// Remembers that this file was applied.
+    pub(super) fn note_file(&mut self, file: Fingerprint) {
         if !self.files.contains(&file) {
             self.files.push(file);
         }
@@ -124,6 +162,9 @@ impl fmt::Display for History {
         }
         for file in &self.files {
             writeln!(f, "file {}", hex::encode(file.0))?;
+        }
+        if let Some(file) = self.deployed {
+            writeln!(f, "deployed {}", hex::encode(file.0))?;
         }
         for line in self.last_file.iter().flat_map(Users::lines) {
             writeln!(f, "last {line}")?;

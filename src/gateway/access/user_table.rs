@@ -79,7 +79,7 @@ impl UserTable {
     /// The first users of a cluster whose nodes have a users file with this text.
     pub fn founded_by(file: &str) -> Result<UserTable, UserTableError> {
         let mut table = UserTable::default();
-        table.apply(file, Reuse::Allow)?;
+        table.deploy(file, Reuse::Allow)?;
         Ok(table)
     }
 
@@ -104,9 +104,10 @@ impl UserTable {
         line.ok_or_else(|| UserTableError::Unknown(name.to_owned()))
     }
 
-    /// A users file with these users, and a comment for each removed name.
+    /// A users file with these users, and comments about the removed names, the dropped secrets and the deployment's file.
     pub fn to_file(&self) -> String {
-        edit::with_removals(&self.text, self.history.removed_names.iter().map(String::as_str))
+        let text = edit::with_removals(&self.text, self.history.removed_names.iter().map(String::as_str));
+        self.history.with_comments(&text)
     }
 
     /// Adds a user.
@@ -145,10 +146,22 @@ impl UserTable {
         Ok(())
     }
 
-    /// Gives a restored cluster the users of this file. The last applied file stays the same, so that a deployment which
-    /// still has that one sees no reason to apply it again.
+    /// As [`UserTable::apply`], and remembers the file as that of the deployment.
+    pub fn deploy(&mut self, file: &str, reuse: Reuse) -> Result<(), UserTableError> {
+        self.apply(file, reuse)?;
+        self.history.deployed = self.users.as_ref().map(Fingerprint::of_users);
+        Ok(())
+    }
+
+    /// Gives a restored cluster the users of this file, and the history in the comments of [`UserTable::to_file`]. So a
+    /// deployment sees no reason to apply its file again, even one that is newer than the backup.
     pub fn restore(&mut self, file: &str) -> Result<(), UserTableError> {
-        self.take_file(file, Reuse::Allow)
+        self.take_file(file, Reuse::Allow)?;
+        self.history.read_comments(file);
+        if let Some(users) = &self.users {
+            self.history.forget_losses_of(users);
+        }
+        Ok(())
     }
 
     /// Whether the users are exactly those of this file. Comments and the order of lines do not count, here and below.
@@ -159,6 +172,11 @@ impl UserTable {
     /// Whether this is the file that was applied last, or the founding one if none was. Commands may have followed.
     pub fn was_applied_last(&self, file: &Users) -> bool {
         self.history.last_file.as_ref().is_some_and(|last| last.lines().eq(file.lines()))
+    }
+
+    /// Whether this is the file that was deployed last, or the founding one if none was. Other files may have followed.
+    pub fn was_deployed_last(&self, file: &Users) -> bool {
+        self.history.deployed == Some(Fingerprint::of_users(file))
     }
 
     /// Whether this file is in force, is the founding one, or was applied at some time.
@@ -200,7 +218,7 @@ impl UserTable {
 
         let removed = edit::removed_names(file).filter(|name| users.line(name).is_none());
         self.history.removed_names.extend(removed.map(str::to_owned));
-        self.history.note_file(users);
+        self.history.note_file(Fingerprint::of_users(users));
         Ok(())
     }
 
@@ -288,7 +306,7 @@ mod tests {
         assert_eq!(table.apply(FILE, Reuse::Refuse), removed("shop"));
         assert_eq!(table.add(&line("ann no-secret").user, Reuse::Refuse), removed("ann"));
         assert_eq!(table.remove("ops"), Err(UserTableError::LastUser("ops".into())));
-        assert_eq!(table.to_file(), FILE.replace("shop no-secret own=shop/\n", "") + "# removed: shop\n");
+        assert!(table.to_file().starts_with(&(FILE.replace("shop no-secret own=shop/\n", "") + "# removed: shop\n")));
 
         table.apply(FILE, Reuse::Allow).unwrap();
         assert_eq!(stored(&table).apply(FILE, Reuse::Refuse), Ok(()));
