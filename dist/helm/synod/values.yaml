@@ -88,7 +88,7 @@ settings: {}
 # To keep the users but drop the file, upgrade with --reset-then-reuse-values --set users=null
 users: null
 # The name of a Secret whose key `users` has that file instead. Updating the Secret starts no Job, so also run
-# `synod user apply`. To switch, use --set usersSecret=NAME,users=
+# `synod user apply --if-changed`. To switch, use --set usersSecret=NAME,users=
 usersSecret: ""
 
 api:
@@ -112,6 +112,7 @@ redis:
   keyspaceEvents: ""
 
 # The setting evict. Unlike `settings`, this also works before `synod finish-upgrade`, but a change restarts the pods.
+# Give a setting in only one place.
 evict: []
 
 backup:

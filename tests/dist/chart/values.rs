@@ -57,6 +57,9 @@ fn mistakes_in_the_values_are_named() {
         (&format!("{PASSWORD},tls.mode=allow"), "tls.mode=require"),
         (&format!("{PASSWORD},users=ops no-secret admin\n# default no-secret"), "needs the user default"),
         ("image=i,archive.keep=14", "keep"),
+        ("image=i,insecure=true,evict={db=1},settings.evict={}", "settings.evict and evict"),
+        ("image=i,insecure=true,redis.redeliver={a},settings.redis-redeliver={b}", "and redis.redeliver"),
+        ("image=i,insecure=true,env.SYNOD_REDIS_FLUSH=off,settings.redis-flush=on", "and env.SYNOD_REDIS_FLUSH"),
         ("image=i,insecure=true,settings.evcit=db=1", "evcit"),
     ] {
         let (code, output) = template(&["--set", values]);
@@ -102,7 +105,7 @@ fn every_setting_in_the_values_reaches_the_job() {
     };
     for (values, argument) in [
         ("evict={cache:,db=1}", "evict=cache:,db=1"),
-        ("evict={db=1},settings.evict={}", "evict="),
+        ("evict=,settings.evict={}", "evict="),
         ("redis.redeliver={none}", "redis-redeliver=none"),
         ("redis.keyspaceEvents=g$xE", "redis-keyspace-events=g$$xE"),
         ("env.SYNOD_COUNT_DOWNTIME=false", "count-downtime=false"),
@@ -129,8 +132,11 @@ fn security_values_reach_the_nodes() {
         ("tls.secret=s", "SYNOD_USERS", false),
         ("tls.secret=s,users=false", users_off, true),
         ("tls.secret=s,users=,usersSecret=u", r#"secretName: "u""#, true),
-        (PASSWORD, own_users, true),
-        (&format!("{PASSWORD},usersSecret=u"), own_users, false),
+        (&format!("{PASSWORD},users=default no-secret"), own_users, true),
+        (PASSWORD, own_users, false),
+        (PASSWORD, "kind: ConfigMap\nmetadata:\n  name: synod-default-users", true),
+        (PASSWORD, "configMap: { name: synod-default-users }", true),
+        (&format!("{PASSWORD},usersSecret=u"), "default-users", false),
     ] {
         let (code, output) = template(&["--set", "image=i", "--set", values]);
         assert!(code == 0 && output.contains(part) == is_there, "{values}: {output}");

@@ -1,4 +1,4 @@
-{{/* The cluster's settings as JSON, by name. The value `settings` takes precedence over the nodes' variables. */}}
+{{/* The cluster's settings as JSON, by name. Each comes from the value `settings`, or from the nodes' variables. */}}
 {{- define "synod.settings" -}}
 {{- $env := include "synod.env" . | fromJson }}
 {{- $settings := dict }}
@@ -6,7 +6,13 @@
   {{- $value := get $env (printf "SYNOD_%s" . | upper | replace "-" "_") }}
   {{- if ne (toString $value) "" }}{{ $_ := set $settings . $value }}{{ end }}
 {{- end }}
+{{- $ownValues := dict "evict" "evict" "redis-redeliver" "redis.redeliver" "redis-keyspace-events" "redis.keyspaceEvents" }}
 {{- range $name, $value := .Values.settings }}
+  {{- if and (hasKey $settings $name) (not (kindIs "invalid" $value)) }}
+    {{- $variable := printf "SYNOD_%s" $name | upper | replace "-" "_" }}
+    {{- $other := ternary (printf "env.%s" $variable) (get $ownValues $name) (hasKey ($.Values.env | default dict) $variable) }}
+    {{- fail (printf "settings.%s and %s are the same setting: keep only one of them" $name $other) }}
+  {{- end }}
   {{- if kindIs "slice" $value }}
     {{- $_ := set $settings $name (join "," $value) }}
   {{- else if and (kindIs "bool" $value) (hasPrefix "redis-" $name) }}
@@ -40,14 +46,28 @@ spec:
         - |
           trap 'exit 1' TERM
           until synod members --timeout 10s >/dev/null; do sleep 2; done
-          {{- if $hasOwnUsers }}
-          synod user apply /etc/synod/users/users --if-changed
-          {{- else if .Values.redis.passwordSecret }}
-          if users=$(synod user list); then
-            echo "$users" | grep -q '^default ' || synod user add default write monitor --no-secret
-          else
-            [ $? = 3 ] # before `synod finish-upgrade`, the nodes' file has that user
-          fi
+          {{- if or $hasOwnUsers .Values.redis.passwordSecret }}
+          apply_users() {
+            {{- if $hasOwnUsers }}
+            synod user apply /etc/synod/users/users --if-changed
+            {{- else }}
+            if users=$(synod user list); then
+              echo "$users" | grep -q '^default ' || synod user add default write monitor --no-secret ||
+                [ $? = 2 ] # an admin has removed that user
+            else
+              [ $? = 3 ] # before `synod finish-upgrade`, the nodes' file has that user
+            fi
+            {{- end }}
+          }
+          # The first users need an answer from every member, but turning users on restarts the pods. Later changes do not wait.
+          attempts=1
+          until apply_users; do
+            users=$(synod user list)
+            [ -z "$users" ] && [ $attempts -lt 30 ] || exit 1
+            attempts=$((attempts + 1))
+            sleep 10
+            synod ready --all || true
+          done
           {{- end }}
           {{- if .Values.settings }}
           # The value `settings` would have no effect before `synod finish-upgrade`.

@@ -73,6 +73,11 @@ default no-secret write monitor
 {{- if or .Values.users .Values.usersSecret }}true{{ end -}}
 {{- end }}
 
+{{/* The name of the ConfigMap. The built-in file has its own, or running nodes would reload it in place of the operator's. */}}
+{{- define "synod.usersMap" -}}
+{{ include "synod.name" . }}-{{ if not .Values.users }}default-{{ end }}users
+{{- end }}
+
 {{/* The volume with the users file. */}}
 {{- define "synod.usersVolume" -}}
 name: users
@@ -82,7 +87,7 @@ secret:
   defaultMode: 288 # 0440
   items: [{ key: users, path: users }]
 {{- else }}
-configMap: { name: {{ include "synod.name" . }}-users }
+configMap: { name: {{ include "synod.usersMap" . }} }
 {{- end }}
 {{- end }}
 

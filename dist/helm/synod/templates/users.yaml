@@ -35,7 +35,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "synod.name" . }}-users
+  name: {{ include "synod.usersMap" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
 data:
   users: {{ toJson $users }}
