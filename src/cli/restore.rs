@@ -19,10 +19,9 @@ use synod_client::tls::date;
 use synod_command::console::{counted, print_error, print_note, report};
 use synod_command::text::escape;
 use synod_engine::kv::item::Summary;
-use synod_engine::storage::restore::{self, Restore, RestoreError};
+use synod_engine::storage::restore::{self, Restore, RestoreError, USERS_NAME};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, Files, OpenError, backup};
-use synod_node::USERS_NAME;
 
 /// Create the data directories of a new cluster from a backup
 ///

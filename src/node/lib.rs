@@ -88,5 +88,5 @@ pub mod users_file;
 use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
-pub use secured_directory::{LessSecure, USERS_NAME, has_required_tls};
+pub use secured_directory::{LessSecure, has_required_tls};
 pub use server::{Server, ServerError};

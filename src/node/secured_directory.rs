@@ -13,13 +13,12 @@
 use crate::run::StartError;
 use std::io::ErrorKind;
 use std::path::Path;
+use synod_engine::storage::restore::USERS_NAME;
 use synod_engine::storage::{Disk, Failure, Files, OpenError};
 use synod_gateway::config::{Config, Protection};
 use synod_proto::cluster_config::StoredConfig;
 
 const TLS_NAME: &str = "NEEDS_TLS";
-/// While its directory has this file, a node does not start without `--users`. `synod restore` also creates it.
-pub const USERS_NAME: &str = "NEEDS_USERS";
 
 /// The protection that a start lacks, with the data directory.
 #[derive(Debug, thiserror::Error)]

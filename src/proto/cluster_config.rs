@@ -32,7 +32,7 @@ pub struct ClusterConfig {
     pub settings: ClusterSettings,
     /// The values that the nodes' flags had when the table was created. No replacement changes them.
     pub founding: ClusterSettings,
-    /// What `synod settings apply` has applied last. Only that command reads this text.
+    /// What `synod settings apply --if-changed` has applied last. Only that command reads this text.
     pub applied_settings: String,
 }
 

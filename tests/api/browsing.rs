@@ -73,8 +73,10 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
     }
 }
 
-pub(super) fn sizes(api: &mut Api<'_>) {
+pub(super) fn sizes(api: &mut Api<'_>, cluster: &TestCluster) {
+    cluster.synod(["settings", "set", "limit=c/:1GiB"]).run().ok();
     let first = api.get("/v1/sizes?prefix=c/&limit=1").ok();
+    assert_eq!(json!([first["limits"][0]["scope"], first["limits"][0]["limit_bytes"]]), json!(["c/", 1 << 30]));
     assert_eq!(
         json!([first["keys"][0]["key"], first["keys"][0]["length"], first["next"]]),
         json!(["c/hash", 2, "c/list"])

@@ -33,7 +33,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     conditions(api);
     collections(api, &cluster);
     browsing::elements(api, &cluster);
-    browsing::sizes(api);
+    browsing::sizes(api, &cluster);
     browsing::searches(api);
     history::old_reads(api);
     history::old_elements(api, &cluster);

@@ -24,6 +24,8 @@ use std::{fmt, io};
 
 /// The empty file that marks an unfinished restore.
 pub const MARKER_NAME: &str = "RESTORING";
+/// While its directory has this empty file, a node does not start without `--users`. A restore may create it.
+pub const USERS_NAME: &str = "NEEDS_USERS";
 /// The only entry of a new ext4 volume.
 pub const OF_NEW_VOLUME: &str = "lost+found";
 /// Number of names listed in an error message.
@@ -153,7 +155,7 @@ fn content<Fs: Files>(files: &Fs) -> Result<Content, RestoreError> {
         Err(failure) if failure.source.kind() == io::ErrorKind::NotFound => Vec::new(),
         names => names?,
     };
-    names.retain(|name| name != OF_NEW_VOLUME && name != LOCK_NAME && name != SYNCED_NAME);
+    names.retain(|name| ![OF_NEW_VOLUME, LOCK_NAME, SYNCED_NAME, USERS_NAME].contains(&name.as_str()));
 
     let is_marked = names.iter().any(|name| name == MARKER_NAME);
     let is_left_over = |name: &String| is_temporary_snapshot(name) || (is_marked && is_of_restore(name));

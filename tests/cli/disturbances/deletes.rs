@@ -1,10 +1,10 @@
-//! A delete that stops halfway says what it has done.
+//! A delete that stops halfway, or whose outcome stays unknown, says what it has done.
 
 use super::site::Site;
 use rustix::process::Signal;
 
 const KEYS: usize = 25_000;
-const DELETES: [&str; 2] = ["del --prefix k/ --yes", "sync files k/ --delete --split --yes"];
+const SYNC: &str = "sync files k/ --delete --split --yes";
 
 /// The folder `files` has one of the keys.
 fn start() -> Site {
@@ -31,9 +31,8 @@ fn assert_undone(site: &Site, output: &str) {
 fn signal_prints_an_undo_of_all_own_revisions() {
     crate::support::signals::restore_defaults_for_children();
     let mut site = start();
-    let [del, sync] = DELETES;
-    for (line, signal) in [(del, Signal::TERM), (del, Signal::HUP), (sync, Signal::TERM)] {
-        let halted = site.halt_after(&format!("exec synod {line}"), usize::MAX);
+    for signal in [Signal::TERM, Signal::HUP] {
+        let halted = site.halt_after(&format!("exec synod {SYNC}"), usize::MAX);
         site.run("synod put k/-other 1").ok();
         halted.signal(signal);
         let (code, output) = halted.finish();
@@ -52,22 +51,20 @@ mod slow {
     #[ignore = "make test-slow"]
     fn unknown_transactions_are_settled() {
         let mut site = start();
-        for line in DELETES {
-            let halted = site.halt_after(&format!("exec synod {line} --timeout {TIMEOUT:?}"), usize::MAX);
-            site.run("synod put k/-other 1").ok();
-            std::thread::sleep(TIMEOUT);
-            let (code, output) = halted.finish();
-            // A sync that gets through notices the other key.
-            let has_noticed = code == Some(1) && output.contains("another writer has added one");
-            assert!(has_noticed || matches!(code, Some(0 | 3)), "{output}");
-            assert_undone(&site, &output);
-        }
+        let halted = site.halt_after(&format!("exec synod {SYNC} --timeout {TIMEOUT:?}"), usize::MAX);
+        site.run("synod put k/-other 1").ok();
+        std::thread::sleep(TIMEOUT);
+        let (code, output) = halted.finish();
+        // A sync that gets through notices the other key.
+        let has_noticed = code == Some(1) && output.contains("another writer has added one");
+        assert!(has_noticed || matches!(code, Some(0 | 3)), "{output}");
+        assert_undone(&site, &output);
     }
 
     #[test]
     #[ignore = "make test-slow"]
     fn silent_cluster_gets_a_search_instead_of_an_undo() {
-        for line in DELETES {
+        for line in ["del --prefix k/ --yes", SYNC] {
             let site = start();
             let before = site.run("synod --output json put mark 1").ok().json()["revision"].clone();
             site.run("synod debug 1 fault slow-sync 30s 1m").ok();

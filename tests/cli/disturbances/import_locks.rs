@@ -114,6 +114,7 @@ fn lock_taken_after_the_look_is_left_out() {
 
         site.shell(&format!("synod --endpoints {proxy} import -")).run_with(line.to_string()).reports(0, LEFT_OUT);
         assert_held(&site, "lock/job");
+        site.run("synod lease revoke lock/job").ok();
     }
 }
 
