@@ -143,7 +143,9 @@ fn backup_of_an_older_release_takes_its_users_from_the_nodes() {
     run(&format!("user add admin admin --no-secret --users {users}")).ok();
     let mut cluster = prepare(1, &[TLS]);
     let data = cluster.data_dir(1).display().to_string();
-    run(&format!("restore - --data-dir {data} --users {users}")).reports(0, "as its --users");
+    for _ in ["first", "repeated"] {
+        run(&format!("restore - --data-dir {data} --users {users}")).reports(0, "as its --users");
+    }
     cluster.start_node(1).expect("its process starts");
     assert_eq!(cluster.wait_for_end(1).code(), Some(2));
     cluster.wait_for_line(&["has no users file"]);
