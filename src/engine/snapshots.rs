@@ -180,12 +180,13 @@ impl<Fs: Files> Snapshots<Fs> {
         storage: &Storage<Fs>,
         newest: Option<Summary>,
     ) -> Result<Snapshots<Fs>, StorageError> {
-        let Summary { slot: base, content, .. } = newest.unwrap_or_default();
+        let Summary { slot: base, revision, content, .. } = newest.unwrap_or_default();
         let mut kept = Vec::new();
         for slot in storage.snapshots()?.into_iter().filter(|slot| *slot <= base) {
             let bytes = storage.snapshot_bytes(slot)?;
             // Only the newest is ever offered, so the digests of the others do not matter.
-            kept.push(SnapshotInfo { slot, bytes, content, at: None });
+            let revision = if slot == base { revision } else { 0 };
+            kept.push(SnapshotInfo { slot, revision, bytes, content, at: None });
         }
 
         // At most two snapshots are kept, and only those that the log continues from. Any further one was about to be
@@ -471,10 +472,11 @@ impl<Fs: Files> Snapshots<Fs> {
         }
 
         let bytes = write.written_bytes();
-        let info = SnapshotInfo { slot, bytes, content: write.content(), at: Some(context.now) };
+        let revision = self.flush_source.revision;
+        let info = SnapshotInfo { slot, revision, bytes, content: write.content(), at: Some(context.now) };
         // Without an older snapshot, only a log from the first slot can stand in for it.
         let has_older = self.kept.len() > 1 || (self.kept.len() == 1 && context.storage.wal().needs() == Slot::ZERO);
-        if self.flush_source.on_publish() && has_older {
+        if self.flush_source.replaces_newest(&self.kept) && has_older {
             self.retired.retire(self.kept.remove(0).slot, false);
         } else {
             self.since = write.since();

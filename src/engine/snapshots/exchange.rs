@@ -181,7 +181,8 @@ impl<Fs: Files> Snapshots<Fs> {
         while !self.kept.is_empty() {
             self.retire_oldest(context);
         }
-        self.kept.push(SnapshotInfo { slot, bytes, content: state.content(), at: Some(context.now) });
+        let revision = state.revision();
+        self.kept.push(SnapshotInfo { slot, revision, bytes, content: state.content(), at: Some(context.now) });
         self.needed = slot;
         self.retire_damaged(slot, context);
         self.since = context.storage.wal().end().unwrap_or(self.since);

@@ -8,6 +8,8 @@ use synod_paxos::time::Time;
 pub struct SnapshotInfo {
     /// The last slot in it.
     pub slot: Slot,
+    /// The store's revision in it. 0 also for an older one from before this start.
+    pub revision: u64,
     /// Bytes of its file.
     pub bytes: u64,
     /// Digest of its content.

@@ -97,6 +97,7 @@ impl Stage {
             let loading = Loading::begin(files, &snapshot_name(slot), State::new()).expect("the header is whole");
             SnapshotInfo {
                 slot,
+                revision: loading.reader().header().summary.revision,
                 bytes: loading.reader().length(),
                 content: loading.reader().header().summary.content,
                 at: None,

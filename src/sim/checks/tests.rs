@@ -80,7 +80,7 @@ const SEGMENT_BYTES: u64 = 1 << 14;
 const SNAPSHOT_BYTES: u64 = 1 << 11;
 
 fn kept(slots: [u64; 2]) -> [SnapshotInfo; 2] {
-    slots.map(|slot| SnapshotInfo { slot: Slot(slot), bytes: 1_000, content: 0, at: None })
+    slots.map(|slot| SnapshotInfo { slot: Slot(slot), revision: 0, bytes: 1_000, content: 0, at: None })
 }
 
 /// The largest allowed directory with snapshots of these slots.

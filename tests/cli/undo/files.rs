@@ -207,6 +207,9 @@ fn backups_keep_the_source_of_a_flush_until_the_log_has_grown() {
     for _ in 0..3 {
         site.run(&undo).shows(0, "restore\torder");
     }
+    site.cluster.kill_node(1);
+    site.start_again();
+    site.run(&undo).shows(0, "restore\torder");
 
     // Frequent backups do not keep the log from being truncated.
     for _ in 0..3 {
