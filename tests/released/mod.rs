@@ -2,4 +2,4 @@
 
 mod archive;
 mod names;
-mod stored;
+pub(crate) mod stored;

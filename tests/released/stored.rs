@@ -36,7 +36,7 @@ fn assert_opens_whole(format: u32) {
     Stored::at(place.path()).assert_opens_whole();
 }
 
-fn unpack(from: &Path, to: &Path) {
+pub(crate) fn unpack(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();

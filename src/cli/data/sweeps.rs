@@ -16,6 +16,9 @@ use synod_gateway::monitor::status::last_flushes;
 use synod_proto::kv::details::format_date;
 use synod_redis::database;
 
+/// What a prefix delete without a record has deleted.
+pub(super) const UNKNOWN_PREFIX: &str = "a prefix that you may not read, or that the nodes forgot";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Sweep {
     Flush(u64),
@@ -43,13 +46,21 @@ impl Sweep {
 impl Sweeps {
     pub(super) fn of(status: &StatusView) -> Sweeps {
         let mut sweeps = Sweeps::default();
-        for row in &status.flush_revisions {
-            sweeps.flushes.extend(row.revisions.iter().map(|revision| ((row.db, *revision), None)));
-        }
-        sweeps.learn_flushes(status.flushes.clone().unwrap_or_default());
-        let prefix_deletes = status.prefix_deletes.iter().map(|row| (row.revision, row.prefix().zip(row.keys)));
-        sweeps.prefix_deletes.extend(prefix_deletes);
+        sweeps.learn_status(status);
         sweeps
+    }
+
+    pub(super) fn learn_status(&mut self, status: &StatusView) {
+        for row in &status.flush_revisions {
+            for revision in &row.revisions {
+                self.flushes.entry((row.db, *revision)).or_default();
+            }
+        }
+        self.learn_flushes(status.flushes.clone().unwrap_or_default());
+        for row in &status.prefix_deletes {
+            let record = self.prefix_deletes.entry(row.revision).or_default();
+            *record = record.take().or(row.prefix().zip(row.keys));
+        }
     }
 
     fn learn_flushes(&mut self, records: Vec<LastFlush>) {

@@ -95,7 +95,7 @@ fn some_revisions_of_a_flush_need_partial() {
     }
     assert_eq!(site.count(""), 0);
     site.run(&format!("{first} --prefix a: --dry-run")).reports(0, "would change 400 keys");
-    site.run(&format!("{first} --partial")).reports(0, "changed 500 keys");
+    site.run(&format!("{first} --partial")).reports(1, "changed 500 keys").reports(1, "takes back only a part");
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! `synod undo` of a write that takes several revisions, and of a prefix delete.
 
 use super::Site;
+use crate::support::redis::{REDIS_FLAGS, Redis};
 use crate::support::run::Run;
 use crate::support::secured::Secured;
+use crate::support::start_cluster;
 
 #[test]
 fn any_revision_takes_back_its_whole_write() {
@@ -75,6 +77,64 @@ fn prefix_delete_is_whole_or_refused_for_the_user_of_a_prefix() {
 
     delete_and_undo("shop", "shop/").reports(0, "changed 1500 keys");
     delete_and_undo("owner", "sh").reports(1, "a prefix that you may not read");
+}
+
+#[test]
+fn later_revision_of_a_hidden_prefix_delete_is_only_a_part() {
+    let secured = Secured::start(1, &["owner write", "shop write=shop/"], &[]);
+    let mut owner = secured.redis("owner", 1);
+    let shop = |words: &str| secured.synod("shop", words).run();
+    let write = |words: &str| shop(&format!("{words} --output json")).json()["revision"].as_u64().expect("a number");
+    owner.must_call(&["EVAL", "for key = 1, 2500 do redis.call('set', 'shop/' .. key, '') end", "0"]);
+    let deleted = write("put shop/last 1") + 1;
+    secured.synod("owner", "del --prefix sh --yes").run().ok();
+
+    let later = format!("undo {} --prefix shop/", deleted + 1);
+    shop(&later).reports(1, "nothing was changed");
+    shop(&format!("undo --to {deleted} --prefix shop/ --yes")).reports(1, "a prefix that you may not read");
+    shop(&format!("{later} --partial")).reports(1, "takes back only a part");
+
+    // A key that has outlived such a delete is an ordinary one.
+    owner.must_call(&["EVAL", "for key = 1, 1500 do redis.call('set', 'other/' .. key, '') end", "0"]);
+    write("put shop/kept 1");
+    secured.synod("owner", "del --prefix other/ --yes").run().ok();
+    shop(&format!("undo {} --prefix shop/", write("del shop/kept"))).reports(0, "changed 1 key");
+}
+
+#[test]
+fn prefix_delete_is_known_from_the_nodes_that_have_not_restarted() {
+    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    let leader = cluster.wait_for_leader();
+    let restarted = leader % 3 + 1;
+    let fill = "for key = 1, 3000 do redis.call('set', 'app/' .. key, '') end";
+    Redis::connect(cluster.redis_address(leader)).must_call(&["EVAL", fill, "0"]);
+    let said = cluster.synod(["del", "--prefix", "app/", "--yes"]).run().ok().stderr;
+    let revision = said.split_once("synod undo ").and_then(|(_, rest)| rest.split(' ').next()).expect("a command");
+
+    cluster.wait_until_settled();
+    cluster.synod(["debug", &restarted.to_string(), "snapshot"]).run().ok();
+    cluster.wait_for_status(restarted, |status| status["snapshot_slot"].is_u64());
+    cluster.kill_node(restarted);
+    cluster.start_node(restarted).expect("it can be run");
+    cluster.wait_for("it leads", |cluster| {
+        cluster.synod(["members", "leader", &restarted.to_string()]).run().code == Some(0)
+    });
+    cluster.synod(["undo", revision]).run().reports(0, "changed 3000 keys");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn refills_of_a_list_are_not_kept_in_memory() {
+    let mut site = Site::start(&[]);
+    site.push_large("queue", 80);
+    let deleted = site.revision() + 1;
+    site.write(&["RENAME queue kept"]);
+    for round in 0..4 {
+        site.write(&["COPY kept queue", &format!("LSET queue 0 {round}"), "DEL queue"]);
+    }
+
+    let undo = format!("ulimit -d 85000; synod undo {deleted} --key queue --dry-run {}", site.data_dir());
+    site.run(&undo).shows(1, "it held elements again");
 }
 
 #[test]

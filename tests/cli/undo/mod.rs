@@ -8,6 +8,7 @@ mod model;
 mod resume;
 mod sides;
 mod site;
+mod version_8;
 
 use crate::support::redis::Redis;
 use crate::support::run::{self, Ran, Run, with_path};
@@ -172,6 +173,8 @@ fn a_prefix_returns_to_an_earlier_point_in_several_transactions() {
     synod("undo --prefix app/ --to 2 --yes").reports(0, "this takes 3 transactions");
     assert!(values(&mut client) == before && client.get("other").expect("read").is_some());
     synod("undo --prefix app/ --to 2 --yes").reports(0, "nothing to undo");
+    synod("del app/0/1").ok();
+    synod("undo --prefix app/ --to 2 --yes").reports(0, "changed 1 key");
     synod("undo --key other --to 1h --yes").reports(2, "--dry-run prints the revision");
     let planned = synod("undo --key other --to 1h --dry-run --output json").reports(0, "use --to 0");
     assert!(planned.stdout.contains(r#""to":0"#), "{}", planned.stdout);

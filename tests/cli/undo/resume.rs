@@ -82,7 +82,12 @@ fn killed_undo_is_finished_without_its_source() {
     assert!(site.count("") < 4_002);
     site.restart_from_snapshot();
 
-    site.run(&finishing_command(&killed)).ok();
+    // Without a history, nothing shows that a transaction which was sent has not run.
+    let resumed = site.run(&finishing_command(&killed));
+    if resumed.code != Some(0) {
+        resumed.shows(4, "an earlier run may have restored it");
+        site.run(&format!("{} --force", finishing_command(&killed))).ok();
+    }
     assert!(site.run("synod export").ok().stdout == saved);
     assert_eq!(site.saved_files(), [""; 0]);
 }
@@ -103,6 +108,22 @@ fn queue_of_an_unknown_write_is_not_restored_twice() {
     site.write(&["LPOP queue", "LPOP queue"]);
     site.run(&resume).shows(4, "an earlier run may have restored it");
     assert_eq!(site.redis.ask("EXISTS queue"), ":0");
+}
+
+#[test]
+fn token_of_an_unknown_write_is_not_restored_twice() {
+    let mut site = Site::start(&["--allow-faults"]);
+    site.write(&["MSET token 1 kept 1", "FLUSHALL"]);
+    let mut stall = site.cluster.synod(["debug", "1", "fault", "slow-sync", "4s", "1m"]);
+    let undo = site.undo_beside("--flush --timeout 2s --output json", move || drop(stall.output()));
+    site.run("synod debug 1 fault clear").ok();
+    let resume = finishing_command(&undo.shows(4, r#""saved":"/"#));
+
+    wait_for("the write takes effect", || site.redis.ask("EXISTS token") == ":1");
+    site.write(&["DEL token"]);
+    assert_eq!(actions(&site.run(&resume).shows(4, "may have restored it").stdout), ["conflict token"]);
+    assert_eq!(site.count(""), 1);
+    site.run(&format!("{resume} --force")).reports(0, "changed 1 key");
 }
 
 #[test]

@@ -19,7 +19,8 @@ use synod_redis::database;
 /// Locks of `synod lock`, and keys whose TTL or lease has ended, stay gone.
 ///
 /// The old values come from the nodes' memory, or with --data-dir or --archive from files, at any size. A large undo first
-/// saves them in a private file in TMPDIR, and if it stops halfway, it exits with 4 and prints the command that finishes it.
+/// saves them in a private file in TMPDIR, and if it stops halfway, it prints the command that finishes it. It then
+/// exits with 4, or dies by the signal that has stopped it.
 /// Undo several mistakes newest first. `synod history` shows the revisions. See docs/history.md.
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
@@ -80,6 +81,14 @@ impl UndoArgs {
         let prefix = prefix.or(key.is_none().then(Bytes::new));
         let (range, _) = watched(DataCommand::watch_of(key, prefix))?;
         Ok(range)
+    }
+
+    /// The files in words.
+    pub(super) fn files(&self) -> String {
+        match (&self.archive, &self.data_dir) {
+            (Some(path), _) => format!("the archive {}", path.display()),
+            (None, path) => format!("the directory {}", path.clone().unwrap_or_default().display()),
+        }
     }
 
     /// Whether the old values come from files, and not only from the nodes' memory.

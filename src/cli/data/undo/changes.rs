@@ -25,8 +25,10 @@ pub(super) struct Changes {
     pub(super) sweeps: Sweeps,
     /// For each sweep, the number of its deletes that are undone.
     pub(super) swept: BTreeMap<Sweep, u64>,
-    /// A sweep of which the named revisions have only some of the selected deletes.
-    pub(super) partly_named: Option<Sweep>,
+    /// By the first revision of an undone write, a key of it that a delete of an unknown prefix may have removed.
+    pub(super) maybe_swept: BTreeMap<u64, Bytes>,
+    /// Why the named revisions are only a part of a sweep or write.
+    pub(super) cut: Option<String>,
     /// A revision after the mistake in which the database of `--into` has got a key.
     pub(super) target_used_in: Option<u64>,
     /// The history has lost the named revisions up to this one.

@@ -2,13 +2,14 @@
 
 use super::args::UndoArgs;
 use super::memory::Memory;
+use crate::cli::diagnosis::STATUS_TIMEOUT;
 use crate::cli::{CliError, Global};
 use bytes::Bytes;
 use std::io;
 use synod_client::blocking::{Client, Error, Pipeline};
+use synod_client::probe::NodeStatus;
 use synod_client::status::StatusView;
 use synod_client::{Cause, End};
-use synod_engine::salvage::{RestorePoint, Target};
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Action, Answer, Condition, Done, Query, Range, RangeContent, Txn};
 use synod_proto::wire::{Code, RequestOp, Served};
@@ -20,25 +21,24 @@ pub(super) struct Context<'a> {
     /// That of the client's node when the undo began.
     pub(super) status: StatusView,
     pub(super) memory: Memory,
+    pub(super) nodes: Vec<NodeStatus>,
 }
 
 pub(super) enum UndoError {
     /// A request has failed.
     Cluster(Error),
-    Source(Shortfall),
     Local(CliError),
 }
 
-/// Why a source cannot show a mistake. `refusals::of_source` explains each case.
-pub(super) enum Shortfall {
-    Future { revision: u64, end: u64 },
-    FlushLeftMemory,
-    OtherCluster,
-    LostWrites,
-    BeginsLate { from: Target, first: RestorePoint, damage: Option<String> },
-    EndsEarly { end: u64, damage: Option<String> },
-    EndsBeforeDate(RestorePoint),
-    Misdated { revision: u64, unix_ms: u64 },
+impl Context<'_> {
+    /// The members that answer. They are asked once.
+    pub(super) fn nodes(&mut self) -> io::Result<&[NodeStatus]> {
+        if self.nodes.is_empty() {
+            self.nodes = self.global.survey(STATUS_TIMEOUT)?.statuses()?;
+            self.nodes.retain(|node| node.answer.is_ok() && node.stray.is_none());
+        }
+        Ok(&self.nodes)
+    }
 }
 
 impl From<Error> for UndoError {

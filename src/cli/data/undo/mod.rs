@@ -58,7 +58,6 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     match run(global, args, global.client()?, range.clone()) {
         Ok(exit) => Ok(exit),
         Err(UndoError::Local(error)) => Err(error),
-        Err(UndoError::Source(shortfall)) => Err(refusals::of_source(shortfall, args)),
         Err(UndoError::Cluster(error)) => {
             let is_compacted = is_compacted(&error);
             let may_narrow = is_forbidden(&error) && !range.is_one_key();
@@ -77,7 +76,7 @@ fn run(global: &Global, args: &UndoArgs, mut client: Client, range: Range) -> Re
     // After a read, the node has applied every flush that was acknowledged before.
     client.revision()?;
     let status = node_status(&mut client).ok_or_else(|| CliError::not_done("no node has answered with its status"))?;
-    let context = &mut Context { global, args, client, status, memory: Memory::new() };
+    let context = &mut Context { global, args, client, status, memory: Memory::new(), nodes: Vec::new() };
     if let Some(path) = &args.resume {
         return write::resume(context, path);
     }
@@ -93,15 +92,15 @@ fn run(global: &Global, args: &UndoArgs, mut client: Client, range: Range) -> Re
     let selection = Selection { mistake, range, db: args.from, user: args.user.clone(), target: args.into };
     refusals::check_target_is_empty(&mut context.client, &selection)?;
 
-    let changes = read::changes(context, &selection, &sweeps)?;
+    let changes = read::changes(context, &selection, sweeps)?;
     if let Some(words) = changes.selection.mistake.flush().and_then(|flush| changes.sweeps.describe(flush)) {
         print_note(words);
     }
-    refusals::check_changes(&changes, args)?;
+    let is_part = refusals::check_changes(&changes, args)?;
 
     let plan = Plan::new(Decisions::new(changes, args.force), overheads_of(&context.status));
     refusals::check_flushed_collections(&plan)?;
-    let summary = Summary::of(&plan, args);
+    let summary = Summary { is_part, ..Summary::of(&plan, args) };
     report::print_steps(global, &plan, args)?;
     refusals::check_conflicts(&plan, args).inspect_err(|_| summary.print(global))?;
     summary.announce();

@@ -1,4 +1,4 @@
-//! A compact form of values, which never leaves this process.
+//! A compact form of values, in memory and in a journal. Only what was packed may be unpacked, so a file needs checksums.
 
 use bytes::{Buf, Bytes};
 
@@ -23,6 +23,26 @@ macro_rules! pack_fields {
 }
 pub(super) use pack_fields;
 
+/// Packs a type as another one, with the conversions there and back.
+macro_rules! pack_as {
+    ($name:ty => $form:ty, $there:expr, $back:expr) => {
+        impl Pack for $name {
+            fn pack(&self, out: &mut Vec<u8>) {
+                let there: fn(&$name) -> $form = $there;
+                there(self).pack(out);
+            }
+
+            fn unpack(from: &mut &[u8]) -> $name {
+                let back: fn($form) -> $name = $back;
+                back(Pack::unpack(from))
+            }
+        }
+    };
+}
+pub(super) use pack_as;
+
+pack_as!(bool => u64, |flag| u64::from(*flag), |number| number != 0);
+
 /// Seven bits in each byte, the lowest first.
 impl Pack for u64 {
     fn pack(&self, out: &mut Vec<u8>) {
@@ -39,20 +59,14 @@ impl Pack for u64 {
     }
 }
 
-impl Pack for bool {
-    fn pack(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(*self));
-    }
-
-    fn unpack(from: &mut &[u8]) -> bool {
-        from.get_u8() != 0
-    }
+pub(super) fn pack_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    (bytes.len() as u64).pack(out);
+    out.extend_from_slice(bytes);
 }
 
 impl Pack for Bytes {
     fn pack(&self, out: &mut Vec<u8>) {
-        (self.len() as u64).pack(out);
-        out.extend_from_slice(self);
+        pack_bytes(self, out);
     }
 
     fn unpack(from: &mut &[u8]) -> Bytes {

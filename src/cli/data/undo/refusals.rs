@@ -1,11 +1,11 @@
 //! Every reason for which an undo refuses, in the order of the checks. A refusal comes before the first write, so it changes
 //! nothing.
 //!
-//! Not here: the conflicts of single keys (`decide`), and running out of memory, which can happen at any time (`memory`).
+//! Not here: the conflicts of single keys (`decide`), a source that ends the reading (`read`), and a lack of memory (`memory`).
 
 use super::args::UndoArgs;
 use super::changes::Changes;
-use super::context::{Context, Shortfall, UndoError, rehearse};
+use super::context::{Context, UndoError, rehearse};
 use super::operation::{JOURNAL_FILE_BYTES_MIN, Write};
 use super::plan::Plan;
 use super::selection::Selection;
@@ -13,9 +13,9 @@ use crate::cli::collection_writes::requests::node_status;
 use crate::cli::collection_writes::space::Fit;
 use crate::cli::data::history::OTHER_SOURCES;
 use crate::cli::data::show::confirm;
-use crate::cli::data::sweeps::Sweep;
+use crate::cli::data::sweeps::{Sweep, UNKNOWN_PREFIX};
 use crate::cli::temp_dir::temp_dir;
-use crate::cli::{CliError, CliResult, Exit, archive};
+use crate::cli::{CliError, CliResult, Exit};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -23,7 +23,7 @@ use std::path::Path;
 use synod_client::blocking::{Client, Error};
 use synod_client::status::StatusView;
 use synod_client::{Cause, ClusterId};
-use synod_command::console::counted;
+use synod_command::console::{counted, print_error};
 use synod_command::render::quote;
 use synod_engine::storage::{Disk, Files};
 use synod_proto::kv::txn::ACTIONS_MAX;
@@ -41,7 +41,7 @@ Choose how to go on:
 const NODE_COPIES: u64 = 2;
 
 /// The undo would not be whole.
-fn incomplete(why: impl fmt::Display) -> CliError {
+pub(super) fn incomplete(why: impl fmt::Display) -> CliError {
     CliError::new(Exit::No, format!("nothing was changed, because {why}"))
 }
 
@@ -82,52 +82,23 @@ pub(super) fn check_target_is_empty(client: &mut Client, selection: &Selection) 
     Ok(())
 }
 
-/// The refusal if the reading has ended early.
-pub(super) fn of_source(shortfall: Shortfall, args: &UndoArgs) -> CliError {
-    let files = match (&args.archive, &args.data_dir) {
-        (Some(path), _) => format!("the archive {}", path.display()),
-        (None, path) => format!("the directory {}", path.clone().unwrap_or_default().display()),
+/// Checks that the changes are the whole mistake (`undo-reports-no-half-source`), and that they fit `--into`. Returns whether
+/// they are only a part, which `--partial` accepts.
+pub(super) fn check_changes(changes: &Changes, args: &UndoArgs) -> CliResult<bool> {
+    let why_part = match changes.selection.mistake.flush() {
+        Some(flush) => check_flush(changes, flush).map(|()| None)?,
+        None => why_part(changes),
     };
-    match shortfall {
-        Shortfall::Future { revision, end } => {
-            CliError::usage(format!("revision {revision} is in the future: the revision of the store is {end}"))
-        }
-        Shortfall::FlushLeftMemory => {
-            incomplete(format!("the nodes' memory no longer has all of this flush. {OTHER_SOURCES}"))
-        }
-        Shortfall::OtherCluster => CliError::new(Exit::Protocol, format!("{files} does not belong to this cluster")),
-        Shortfall::LostWrites => CliError::not_done(
-            "the files have writes that this cluster does not have: its nodes have restarted from old copies",
-        ),
-        Shortfall::BeginsLate { from, first, damage } => {
-            let why = damage.unwrap_or_else(|| format!("it begins at {first}"));
-            let others = "another node's directory, the archive or an older backup may have it";
-            CliError::not_done(format!("{files} does not reach back to {from}: {why}; {others}"))
-        }
-        Shortfall::EndsEarly { end, damage } => {
-            let next_step = damage.as_deref().unwrap_or(match args.archive {
-                Some(_) => "A write reaches the archive after about ten seconds, so try again",
-                None => "Name the directory of a node that is up to date",
-            });
-            incomplete(format!("{files} ends at revision {end}, and the nodes' history begins later. {next_step}"))
-        }
-        Shortfall::EndsBeforeDate(last) => CliError::not_done(format!("{files} ends at {last}")),
-        Shortfall::Misdated { revision, unix_ms } => CliError::not_done(archive::misdated(revision, unix_ms)),
-    }
-}
-
-/// Checks that the changes are the whole mistake (`undo-reports-no-half-source`), and that they fit `--into`.
-pub(super) fn check_changes(changes: &Changes, args: &UndoArgs) -> CliResult<()> {
-    if let Some(flush) = changes.selection.mistake.flush() {
-        check_flush(changes, flush)?;
-    } else if !args.partial {
-        check_revisions(changes)?;
+    match &why_part {
+        Some(why) if args.partial => print_error(&format!("this takes back only a part, because {why}")),
+        Some(why) => return Err(incomplete(format!("{why}. --partial takes back only this part"))),
+        None => {}
     }
 
     if let Some(db) = changes.selection.target {
         check_target(changes, db, args.force)?;
     }
-    Ok(())
+    Ok(why_part.is_some())
 }
 
 fn check_flush(changes: &Changes, flush: u64) -> CliResult<()> {
@@ -148,43 +119,28 @@ fn check_flush(changes: &Changes, flush: u64) -> CliResult<()> {
     {
         return Err(CliError::usage(format!("that flush deleted no key of database {db}")));
     }
-    check_all_found(changes, Sweep::Flush(flush))
+    why_keys_lack(changes, Sweep::Flush(flush)).map_or(Ok(()), |why| Err(incomplete(why)))
 }
 
-fn check_revisions(changes: &Changes) -> CliResult<()> {
+/// Why the changes are only a part of the revisions, or of a write or sweep among them.
+fn why_part(changes: &Changes) -> Option<String> {
     if let Some(lost) = changes.lost_up_to {
         let why = format!("the history no longer has the changes up to revision {lost}");
-        return Err(incomplete(format!("{why}. {OTHER_SOURCES}. --partial takes back only the later ones")));
+        return Some(format!("{why}, only the later ones. {OTHER_SOURCES}"));
     }
-
-    for sweep in changes.named_prefix_deletes() {
-        if changes.sweeps.keys(sweep, None).is_none() {
-            let revision = sweep.after() + 1;
-            let why = format!("revision {revision} deleted a prefix that you may not read, or that the nodes forgot");
-            return Err(incomplete(format!("{why}. {OTHER_SOURCES}. --partial takes back only its first keys")));
-        }
-        check_all_found(changes, sweep)?;
-    }
-
-    let (name, way_on) = match changes.partly_named {
-        None => return Ok(()),
-        Some(Sweep::Flush(flush)) => ("flush", format!("`synod undo --flush={flush}` as a user who may read all keys")),
-        Some(Sweep::PrefixDelete(after)) => ("prefix delete", format!("`synod undo {}`", after + 1)),
+    let why_unfinished = |sweep: Sweep| match changes.sweeps.keys(sweep, None) {
+        Some(_) => why_keys_lack(changes, sweep),
+        None => Some(format!("revision {} deleted {UNKNOWN_PREFIX}. {OTHER_SOURCES}", sweep.after() + 1)),
     };
-    let why = format!("these revisions are only a part of a {name}");
-    Err(incomplete(format!("{why}. Name all of them, or run {way_on}. --partial takes back only this part")))
+    changes.named_prefix_deletes().find_map(why_unfinished).or_else(|| changes.cut.clone())
 }
 
 /// Compares the deletes that were read with the number that the cluster has recorded, unless some are not wanted.
-fn check_all_found(changes: &Changes, sweep: Sweep) -> CliResult<()> {
+fn why_keys_lack(changes: &Changes, sweep: Sweep) -> Option<String> {
     let Changes { selection, sweeps, swept, .. } = changes;
     let found = swept.get(&sweep).copied().unwrap_or(0);
-    match sweeps.keys(sweep, selection.db) {
-        Some(keys) if found < keys && !selection.has_bounds() && selection.user.is_none() => {
-            Err(incomplete(format!("only {found} of its {keys} keys were found. {OTHER_SOURCES}")))
-        }
-        _ => Ok(()),
-    }
+    let keys = sweeps.keys(sweep, selection.db).filter(|_| !selection.has_bounds() && selection.user.is_none())?;
+    (found < keys).then(|| format!("only {found} of its {keys} keys were found. {OTHER_SOURCES}"))
 }
 
 fn check_target(changes: &Changes, db: u8, is_forced: bool) -> CliResult<()> {

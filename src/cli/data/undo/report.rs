@@ -25,6 +25,8 @@ pub(super) struct Summary {
     pub(super) is_dry: bool,
     /// Whether the writes have stopped halfway.
     pub(super) is_unfinished: bool,
+    /// Whether it takes back only a part of the mistake.
+    pub(super) is_part: bool,
     /// The keys that were written, or would be.
     pub(super) changed: u64,
     /// The conflicts that `--partial` has passed over.
@@ -119,10 +121,6 @@ impl Summary {
         if let Some(to) = self.to {
             print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
         }
-        if let Some(lost) = self.lost_up_to {
-            let words = format!("the history no longer has the changes up to revision {lost}");
-            print_error(&format!("{words}, so this takes back only the later ones. {OTHER_SOURCES}"));
-        }
         if self.transactions > 1 {
             print_note(format_args!("this takes {} transactions, so others may see a part of it", self.transactions));
         }
@@ -131,8 +129,7 @@ impl Summary {
     /// Prints the summary of an undo that has come to its end, and returns its exit code.
     pub(super) fn conclude(&self, global: &Global) -> Exit {
         self.print(global);
-        let is_whole = self.skipped == 0 && self.lost_up_to.is_none();
-        if is_whole { Exit::Done } else { Exit::No }
+        if self.skipped == 0 && !self.is_part { Exit::Done } else { Exit::No }
     }
 
     pub(super) fn print(&self, global: &Global) {

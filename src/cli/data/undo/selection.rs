@@ -53,6 +53,11 @@ impl Mistake {
         if let Mistake::Flush(flush) = self { Some(*flush) } else { None }
     }
 
+    /// The revision whose state the keys of an undone write return to, at the latest.
+    pub(super) fn before(&self, first_of_write: u64) -> u64 {
+        if self.last().is_some() { first_of_write - 1 } else { self.after() }
+    }
+
     /// Whether the user has chosen this write. The deletes of a flush are chosen by their keys instead.
     pub(super) fn names(&self, write: WriteSpan) -> bool {
         match self {

@@ -1,8 +1,8 @@
 //! A key at one point of the history.
 
-use super::packing::{Pack, pack_fields};
+use super::packing::{Pack, pack_as, pack_fields};
 use crate::cli::data::changes::malformed;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::LazyLock;
@@ -99,22 +99,13 @@ pub(super) fn is_same_content(one: &Content, other: &Content) -> bool {
 
 pack_fields!(State: shape version expires);
 
-impl Pack for Shape {
-    fn pack(&self, out: &mut Vec<u8>) {
-        let kind_of = |name| (0..u8::MAX).find(|kind| collection_type(*kind) == name).unwrap_or(0);
-        match *self {
-            Shape::String { length, digest } => vec![length, digest].pack(out),
-            Shape::Collection(name) => vec![u64::from(kind_of(name))].pack(out),
-        }
-    }
-
-    fn unpack(from: &mut &[u8]) -> Shape {
-        match Vec::<u64>::unpack(from)[..] {
-            [length, digest] => Shape::String { length, digest },
-            ref kind => Shape::Collection(collection_type(kind[0] as u8)),
-        }
-    }
-}
+pack_as!(Shape => Vec<u64>, |shape| match *shape {
+    Shape::String { length, digest } => vec![length, digest],
+    Shape::Collection(name) => vec![(0..u8::MAX).find(|kind| collection_type(*kind) == name).unwrap_or(0).into()],
+}, |numbers| match numbers[..] {
+    [length, digest] => Shape::String { length, digest },
+    _ => Shape::Collection(collection_type(numbers[0] as u8)),
+});
 
 impl Pack for Expires {
     fn pack(&self, out: &mut Vec<u8>) {
@@ -127,7 +118,7 @@ impl Pack for Expires {
     }
 
     fn unpack(from: &mut &[u8]) -> Expires {
-        match from.get_u8() {
+        match u64::unpack(from) {
             0 => Expires::Never,
             1 => Expires::At(Pack::unpack(from)),
             2 => Expires::WithLease(Pack::unpack(from)),

@@ -27,7 +27,7 @@ pub(super) struct Versions(BTreeMap<VersionId, Box<Version>>);
 pub(super) type VersionId = (u64, u64);
 
 pub(super) struct Version {
-    /// The elements, with the dates of those fields that expire. `None`: it is a hash whose fields have all expired.
+    /// The elements, with the dates of those fields that expire. `None`: all fields have expired, or they are not needed.
     pub(super) content: Option<Content>,
     /// The number of stored elements.
     pub(super) total: u64,
@@ -36,11 +36,12 @@ pub(super) struct Version {
 }
 
 /// A version to read.
+#[derive(Clone)]
 pub(super) struct Wanted {
     pub(super) key: Bytes,
     /// 0: the current one.
     pub(super) version: u64,
-    /// It is left out if it has more stored elements.
+    /// Its elements are left out if it has more stored elements.
     pub(super) total_max: u64,
     /// It is left out if the node has only pinned it for another reader, because then it may have been edited since.
     pub(super) must_be_kept: bool,
@@ -77,11 +78,12 @@ impl Versions {
                 is_complete = false;
                 return Ok(None);
             };
-            if reading.rank < total {
+            let is_wanted = total <= reading.wanted.total_max;
+            if is_wanted && reading.rank < total {
                 return Ok(Some(reading.with_request()));
             }
 
-            match reading.builder.map(Builder::into_content).transpose() {
+            match reading.builder.filter(|_| is_wanted).map(Builder::into_content).transpose() {
                 Ok(content) => {
                     known.borrow_mut().insert(reading.id, Box::new(Version { content, total, was_edited: false }));
                 }
@@ -131,6 +133,14 @@ impl Versions {
         Ok(())
     }
 
+    /// Keeps of a version only whether it has the elements of `old`, which it then shares.
+    pub(super) fn share_or_forget(&mut self, key: &[u8], version: u64, old: u64) {
+        let shared = self.content(key, old).cloned();
+        if let Some(Version { content, .. }) = self.0.get_mut(&version_id(key, version)).map(Box::as_mut) {
+            *content = shared.filter(|old| content.as_ref().is_some_and(|content| is_same_content(old, content)));
+        }
+    }
+
     /// `None`: no source has it, or it is a string.
     pub(super) fn get(&self, key: &[u8], version: u64) -> Option<&Version> {
         if self.0.is_empty() {
@@ -169,7 +179,7 @@ impl Reading {
         // The first answer may be that of the probe, which has no elements.
         let was_probe = std::mem::take(&mut self.wanted.must_be_kept);
         let kind = visible_kind(page.kind)?;
-        if (page.elements.is_empty() && !was_probe) || page.total > self.wanted.total_max {
+        if page.elements.is_empty() && !was_probe {
             return None;
         }
 

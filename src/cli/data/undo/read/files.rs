@@ -3,10 +3,10 @@
 //! Only chosen entries of the cluster's own history are used. The replay goes on to the end of the files, because the tracker
 //! must know the later changes of its keys. Its store is freed at the end, and only the old values remain.
 
-use super::{Context, Shortfall, Source, Tracker, UndoError, VersionId, version_id};
-use crate::cli::archive::Catalog;
+use super::{Context, Tracker, UndoError, VersionId, version_id};
+use crate::cli::archive::{self, Catalog};
 use crate::cli::data::changes::{Change, Outline};
-use crate::cli::{CliError, CliResult, restore, salvage};
+use crate::cli::{CliError, CliResult, Exit, restore, salvage};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -76,11 +76,19 @@ impl<'a> Playback<'a> {
         let date = Target::Date(unix_ms);
         let (replay, _) = self.play(date, Some(date), &mut |_| Ok(()))?;
         let revision = replay.state.revision();
-        match replay.later_ms {
-            Some(unix_ms) if is_misdated(unix_ms, now_ms) => Err(Source(Shortfall::Misdated { revision, unix_ms })),
-            Some(_) => Ok(revision),
-            None => Err(Source(Shortfall::EndsBeforeDate(RestorePoint::of(&replay.state)))),
-        }
+        let why = match replay.later_ms {
+            Some(unix_ms) if is_misdated(unix_ms, now_ms) => archive::misdated(revision, unix_ms),
+            Some(_) => return Ok(revision),
+            None => format!("{} ends at {}", self.context.args.files(), RestorePoint::of(&replay.state)),
+        };
+        Err(CliError::not_done(why).into())
+    }
+
+    fn begins_late(&self, from: Target, first: RestorePoint, damage: Damage) -> UndoError {
+        let why = damage.unwrap_or_else(|| format!("it begins at {first}"));
+        let others = "another node's directory, the archive or an older backup may have it";
+        CliError::not_done(format!("{} does not reach back to {from}: {why}; {others}", self.context.args.files()))
+            .into()
     }
 
     /// Replays from a snapshot before `from`, up to `stop` or else to the end.
@@ -100,7 +108,8 @@ impl<'a> Playback<'a> {
         let directory = RunningDirectory::open(path).map_err(unreadable)?;
         let found = directory.cluster_id().map_err(unreadable)?.and_then(ClusterId::new);
         if self.context.client.cluster_id().is_some_and(|cluster| found != Some(cluster)) {
-            return Err(Source(Shortfall::OtherCluster));
+            let words = format!("{} does not belong to this cluster", self.context.args.files());
+            return Err(CliError::new(Exit::Protocol, words).into());
         }
 
         let point_of = |(_, header): &(String, Header)| RestorePoint::of_snapshot(&header.summary);
@@ -123,7 +132,7 @@ impl<'a> Playback<'a> {
 
         let has_not_begun = replay.state.applied() == Slot::ZERO;
         match directory.snapshots().iter().map(point_of).rfind(|point| from.precedes(*point)) {
-            Some(first) if has_not_begun => Err(Source(Shortfall::BeginsLate { from, first, damage })),
+            Some(first) if has_not_begun => Err(self.begins_late(from, first, damage)),
             _ => Ok((replay, damage)),
         }
     }
@@ -151,7 +160,7 @@ impl<'a> Playback<'a> {
         let history = catalog.living_history(self.context.client.cluster_id(), from)?;
         let (state, damage) = self.load_first(history.load_backups_before(from))?;
         let Some(state) = state else {
-            return Err(Source(Shortfall::BeginsLate { from, first: history.beginning(), damage }));
+            return Err(self.begins_late(from, history.beginning(), damage));
         };
 
         let mut replay = begin(state, stop);

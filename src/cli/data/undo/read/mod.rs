@@ -3,29 +3,28 @@
 //! `undo-reports-no-half-source`: If any undone change is in neither, that ends the reading, or the [`Changes`] say so. If just
 //! later changes are missing, the keys are read as they are now, and the changes note the gap.
 
+mod cuts;
 mod files;
 mod history;
 mod tracker;
 
 use super::changes::{Changes, REFILLS_MAX, Track, Tracks};
-use super::context::UndoError::{self, Source};
-use super::context::{Context, Shortfall, each_present, is_forbidden, rehearse};
-use super::revisions::Revisions;
+use super::context::{Context, UndoError, each_present, is_forbidden, rehearse};
+use super::refusals::incomplete;
 use super::selection::{Mistake, Selection};
 use super::state::State;
 use super::versions::{VersionId, Versions, Wanted, version_id};
 use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::changed_keys::Span;
-use crate::cli::data::history::{self as past, each_change, is_compacted, last_revision, next_start};
+use crate::cli::data::history::{self as past, OTHER_SOURCES, each_change, is_compacted, last_revision, next_start};
 use crate::cli::data::sweeps::{Sweep, Sweeps};
-use crate::cli::diagnosis::STATUS_TIMEOUT;
-use crate::cli::salvage;
+use crate::cli::{CliError, salvage};
 use bytes::Bytes;
 use files::{Collections, Playback, Replayed};
 use history::{add_history, add_present};
 use std::collections::BTreeMap;
-use synod_client::blocking::{Client, Error};
-use synod_client::probe::Survey;
+use synod_client::blocking::Error;
+use synod_client::status::StatusView;
 use synod_engine::salvage::{RestorePoint, Target};
 use synod_proto::kv::{Action, Details, Expires, Point, Range};
 use tracker::Tracker;
@@ -44,12 +43,23 @@ pub(super) fn revision_of(context: &mut Context<'_>, point: Point) -> Result<u64
     }
 }
 
-pub(super) fn changes(context: &mut Context<'_>, selection: &Selection, sweeps: &Sweeps) -> Result<Changes, UndoError> {
-    let (changes, replayed) = read_tracks(context, selection, sweeps)?;
-    let partly_named = find_partly_named(context, &changes)?;
+pub(super) fn changes(
+    context: &mut Context<'_>,
+    selection: &Selection,
+    mut sweeps: Sweeps,
+) -> Result<Changes, UndoError> {
+    // A node that has restarted knows no finished prefix delete, and leaves the reading of older changes to the others.
+    if context.status.oldest_revision.is_none_or(|oldest| oldest > selection.mistake.after()) {
+        for status in context.nodes()?.iter().flat_map(|node| &node.answer) {
+            sweeps.learn_status(&StatusView::from_json(status));
+        }
+    }
+
+    let (changes, replayed) = read_tracks(context, selection, &sweeps)?;
+    let cut = cuts::find(context, &changes)?;
     let versions = read_versions(context, &changes, replayed)?;
     let now_ms = Clock::read(&mut context.client)?.unix_ms();
-    Ok(Changes { partly_named, versions, now_ms, ..changes })
+    Ok(Changes { cut, versions, now_ms, ..changes })
 }
 
 fn read_tracks(context: &mut Context<'_>, selection: &Selection, sweeps: &Sweeps) -> Read {
@@ -57,7 +67,8 @@ fn read_tracks(context: &mut Context<'_>, selection: &Selection, sweeps: &Sweeps
     let end = last_revision(&mut context.client, &selection.range)?;
     let revision = mistake.last().unwrap_or(mistake.after());
     if revision > end {
-        return Err(Source(Shortfall::Future { revision, end }));
+        let words = format!("revision {revision} is in the future: the revision of the store is {end}");
+        return Err(CliError::usage(words).into());
     }
 
     let new_tracker = || {
@@ -79,7 +90,9 @@ fn read_tracks(context: &mut Context<'_>, selection: &Selection, sweeps: &Sweeps
             Err(error) => error,
         };
         if is_compacted(&error) && mistake.flush().is_some() {
-            return Err(Source(Shortfall::FlushLeftMemory));
+            return Err(
+                incomplete(format!("the nodes' memory no longer has all of this flush. {OTHER_SOURCES}")).into()
+            );
         }
         let start = mistake.last().and_then(|last| next_start(&error, attempt, last).filter(|start| *start < last));
         lost_up_to = Some(start.ok_or(error)?);
@@ -98,7 +111,8 @@ fn read_files(context: &mut Context<'_>, mut tracker: Tracker) -> Read {
     let replayed = Playback::new(context).feed(&mut tracker)?;
     let end = last_revision(&mut context.client, &range)?;
     if replayed.end > end || !is_known_to_cluster(context, replayed.witness.as_ref())? {
-        return Err(Source(Shortfall::LostWrites));
+        let words = "the files have writes that this cluster does not have: its nodes have restarted from old copies";
+        return Err(CliError::not_done(words).into());
     }
 
     let after = replayed.end.max(tracker.changes.selection.mistake.after());
@@ -108,40 +122,18 @@ fn read_files(context: &mut Context<'_>, mut tracker: Tracker) -> Read {
             add_present(context, &mut tracker.changes.tracks)?;
         }
         Err(error) if is_compacted(&error) => {
-            return Err(Source(Shortfall::EndsEarly { end: replayed.end, damage: replayed.damage }));
+            let next_step = replayed.damage.as_deref().unwrap_or(match context.args.archive {
+                Some(_) => "A write reaches the archive after about ten seconds, so try again",
+                None => "Name the directory of a node that is up to date",
+            });
+            let why = format!("{} ends at revision {}", context.args.files(), replayed.end);
+            return Err(incomplete(format!("{why}, and the nodes' history begins later. {next_step}")).into());
         }
         added => added?,
     }
 
-    note_ended_leases(&mut context.client, &mut tracker.changes.tracks)?;
+    note_ended_leases(context, &mut tracker.changes.tracks)?;
     Ok((Changes { end, ..tracker.changes }, replayed.collections))
-}
-
-/// See [`Changes::partly_named`].
-fn find_partly_named(context: &mut Context<'_>, changes: &Changes) -> Result<Option<Sweep>, UndoError> {
-    let Changes { selection, sweeps, swept, .. } = changes;
-    if selection.mistake.last().is_none() || selection.range.is_one_key() || context.args.partial {
-        return Ok(None);
-    }
-
-    for (&sweep, &named) in swept {
-        if sweeps.keys(sweep, selection.db) == Some(named) || changes.named_prefix_deletes().any(|it| it == sweep) {
-            continue;
-        }
-
-        // Only reading the sweep shows how many of its keys the selection has.
-        let mistake = match sweep {
-            Sweep::Flush(flush) => Mistake::Flush(flush),
-            Sweep::PrefixDelete(after) => Mistake::Revisions(vec![Revisions { first: after + 1, last: after + 1 }]),
-        };
-        match read_tracks(context, &Selection { mistake, user: None, target: None, ..selection.clone() }, sweeps) {
-            Ok((whole, _)) if whole.swept.get(&sweep) == Some(&named) => {}
-            Err(UndoError::Cluster(error)) if !is_compacted(&error) => return Err(error.into()),
-            Err(UndoError::Local(error)) => return Err(error.into()),
-            _ => return Ok(Some(sweep)),
-        }
-    }
-    Ok(None)
 }
 
 /// Whether the cluster has made this change, as far as it can tell. Nodes that restart from old copies of their
@@ -179,18 +171,21 @@ fn has_whole_mistake(replayed: &Replayed, changes: &Changes) -> bool {
 }
 
 /// Finds the leases of old values that have ended after the end of the files.
-fn note_ended_leases(client: &mut Client, tracks: &mut Tracks) -> Result<(), Error> {
-    let leased = Vec::from_iter(tracks.iter().filter_map(|(key, track)| Some((track.old?.lease()?.clone(), key))));
+fn note_ended_leases(context: &mut Context<'_>, tracks: &mut Tracks) -> Result<(), Error> {
     let mut has_ended = BTreeMap::new();
-    for (id, key) in leased {
+    for rank in 0..tracks.len() {
+        let Some((key, track)) = tracks.iter_from(rank).next() else { break };
+        let Some(id) = track.old.as_ref().and_then(State::lease).cloned() else { continue };
+        context.memory.check().map_err(Error::Io)?;
+
         // A lease that the user may not read counts as alive, so that the write reports the missing right.
         if !has_ended.contains_key(&id) {
-            match client.lease(id.clone()) {
+            match context.client.lease(id.clone()) {
                 Err(error) if !is_forbidden(&error) => return Err(error),
                 lease => has_ended.insert(id.clone(), matches!(lease, Ok(None))),
             };
         }
-        if let (true, Some(track)) = (has_ended[&id], tracks.get(&key)) {
+        if has_ended[&id] {
             let old = track.old.map(|old| State { expires: Expires::WithEndedLease(id), ..old });
             tracks.insert(&key, Track { old, ..track });
         }
@@ -200,26 +195,26 @@ fn note_ended_leases(client: &mut Client, tracks: &mut Tracks) -> Result<(), Err
 
 /// The elements of the collections that may be restored, and of those that must be compared with them.
 fn read_versions(context: &mut Context<'_>, changes: &Changes, mut replayed: Collections) -> Result<Versions, Error> {
-    let Context { global, client, memory, .. } = context;
-    let clock = Clock::read(client)?;
+    let clock = Clock::read(&mut context.client)?;
     let is_in_place = changes.selection.target.is_none();
-    let past = || changes.tracks.iter().flat_map(move |(key, track)| past_versions(&key, &track, is_in_place));
-
     let mut versions = Versions::default();
-    for id in past().map(|wanted| version_id(&wanted.key, wanted.version)) {
-        if let Some(collection) = replayed.remove(&id) {
-            versions.add_replayed(id, &collection, clock.unix_ms(), memory).map_err(Error::Io)?;
-        }
-    }
+    let past = || changes.tracks.iter().flat_map(|(key, track)| past_versions(&key, &track));
+    read_past(context, &mut versions, &mut replayed, clock, past)?;
 
-    // The client's node may have restarted, so the others are asked for what it lacks. One that fails has nothing.
-    if !versions.read(client, past(), clock, memory)? {
-        let nodes = global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Error::Io)?;
-        for node in nodes.iter().filter(|node| node.answer.is_ok() && node.via.is_none() && node.stray.is_none()) {
-            let mut other = global.client_of_node(&node.address).map_err(Error::Io)?;
-            if let Err(error @ Error::Io(_)) = versions.read(&mut other, past(), clock, memory) {
-                return Err(error);
-            }
+    // An earlier undo may have restored a key. Its refills are read one at a time, only to compare them with the old version.
+    for nth in 0..=REFILLS_MAX {
+        let refills = Vec::from_iter(changes.tracks.iter().filter_map(|(key, track)| {
+            let is_needed = !is_in_place || (!track.holds_collection() && track.refills.len() <= REFILLS_MAX);
+            let version = track.refills.get(nth).filter(|_| is_needed)?.version;
+            let old = track.old?.version;
+            Some((Wanted { total_max: versions.get(&key, old)?.total, key, version, must_be_kept: false }, old))
+        }));
+        if refills.is_empty() {
+            break;
+        }
+        read_past(context, &mut versions, &mut replayed, clock, || refills.iter().map(|(wanted, _)| wanted.clone()))?;
+        for (Wanted { key, version, .. }, old) in refills {
+            versions.share_or_forget(&key, version, old);
         }
     }
 
@@ -230,29 +225,42 @@ fn read_versions(context: &mut Context<'_>, changes: &Changes, mut replayed: Col
         Some(Wanted { total_max: earlier.map(|it| it.total).max()?, key, version, must_be_kept: false })
     });
     let present = Vec::from_iter(present);
-    versions.read(client, present.into_iter(), clock, memory)?;
+    versions.read(&mut context.client, present.into_iter(), clock, &context.memory)?;
     Ok(versions)
 }
 
-/// The past versions of a key's collections that its decision needs.
-fn past_versions(key: &Bytes, track: &Track, is_in_place: bool) -> Vec<Wanted> {
-    let mut states = Vec::from_iter(&track.old);
-
-    // Later writes may have given the key the elements again that the mistake has left.
-    if track.later.is_some() && track.holds_collection() {
-        states.extend(&track.left);
+/// Takes past versions from the files, or else from the nodes.
+fn read_past<I: Iterator<Item = Wanted>>(
+    context: &mut Context<'_>,
+    versions: &mut Versions,
+    replayed: &mut Collections,
+    clock: Clock,
+    past: impl Fn() -> I,
+) -> Result<(), Error> {
+    for id in past().map(|wanted| version_id(&wanted.key, wanted.version)) {
+        if let Some(collection) = replayed.remove(&id) {
+            versions.add_replayed(id, &collection, clock.unix_ms(), &context.memory).map_err(Error::Io)?;
+        }
     }
-    // An earlier undo may have restored the key.
-    if !is_in_place || (!track.holds_collection() && track.refills.len() <= REFILLS_MAX) {
-        states.extend(&track.refills);
-    }
 
-    let old_version = track.old.as_ref().map(|old| old.version);
-    let wanted = states.into_iter().filter(|state| state.is_collection()).map(|state| Wanted {
-        key: key.clone(),
-        version: state.version,
-        total_max: u64::MAX,
-        must_be_kept: track.was_edited_or_replaced && old_version == Some(state.version),
-    });
-    wanted.collect()
+    // The client's node may have restarted, so the others are asked for what it lacks. One that fails has nothing.
+    if !versions.read(&mut context.client, past(), clock, &context.memory)? {
+        let reached = context.nodes().map_err(Error::Io)?.iter().filter(|node| node.via.is_none());
+        for address in Vec::from_iter(reached.map(|node| node.address.clone())) {
+            let mut other = context.global.client_of_node(&address).map_err(Error::Io)?;
+            if let Err(error @ Error::Io(_)) = versions.read(&mut other, past(), clock, &context.memory) {
+                return Err(error);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The old version of a key's collection, and the one that the mistake has left if later writes may have returned to it.
+fn past_versions(key: &Bytes, track: &Track) -> Vec<Wanted> {
+    let old = track.old.iter().map(|old| (old, track.was_edited_or_replaced));
+    let left = track.left.iter().filter(|_| track.later.is_some() && track.holds_collection());
+    let states = old.chain(left.map(|left| (left, false))).filter(|(state, _)| state.is_collection());
+    let wanted = |version, must_be_kept| Wanted { key: key.clone(), version, total_max: u64::MAX, must_be_kept };
+    states.map(|(state, must_be_kept)| wanted(state.version, must_be_kept)).collect()
 }

@@ -91,7 +91,16 @@ impl Tracker {
         };
 
         let is_write = details.provenance.as_ref().is_none_or(|it| it.cause == ChangeCause::Write);
-        let is_flush = self.changes.selection.mistake.flush().is_some();
+        let Changes { selection, sweeps, maybe_swept, .. } = &mut self.changes;
+        if let (Some(version), None, None, true) = (replaced, sweep, &current, is_undone && is_write)
+            && sweeps
+                .prefix_deletes(version, selection.mistake.before(write.first))
+                .any(|it| sweeps.keys(it, None).is_none())
+        {
+            maybe_swept.entry(write.first).or_insert_with(|| Bytes::copy_from_slice(&change.key));
+        }
+
+        let is_flush = selection.mistake.flush().is_some();
         // If the transaction of a flush has written the key again, that is a later write like any other.
         if !is_undone || (is_flush && current.is_some()) {
             on_later(&mut track, current, is_write.then(|| describe_write(change.revision, &details)));

@@ -7,8 +7,9 @@
 //! The file has [`MAGIC`], the [`Journal::revision`], a record with the [`Head`], one [`WriteState`] for each write, and a record for
 //! each write. A record is its length as a `u64`, its body, and the CRC-32 of that. Only the revision and the marks change.
 
-use super::records::{self, Head};
+use super::records::Head;
 use crate::cli::data::undo::operation::{JOURNAL_FILE_BYTES_MIN, Write};
+use crate::cli::data::undo::packing::Pack;
 use crate::cli::temp_dir::temp_dir;
 use bytes::{Buf, Bytes};
 use std::fs::{self, File};
@@ -16,7 +17,7 @@ use std::io::{self, BufWriter, Cursor, Read, Seek, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 /// It is written last, so that an incomplete file has none. The digit is the version of the format.
-const MAGIC: &[u8; 8] = b"SYNODUN1";
+const MAGIC: &[u8; 8] = b"SYNODUN2";
 const FILE_PREFIX: &str = "synod-undo-";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +45,7 @@ impl<T: Read + io::Write + Seek> Medium for T {}
 
 pub(super) struct Journal {
     pub(super) head: Head,
-    /// No queue was sent before this revision.
+    /// No open write was sent before this revision.
     pub(super) revision: u64,
     /// Its position is that of the next record to read.
     medium: Box<dyn Medium>,
@@ -76,11 +77,11 @@ impl Journal {
     fn fill(&mut self, writes: impl Iterator<Item = Write>) -> io::Result<()> {
         let mut out = BufWriter::new(&mut self.medium);
         out.write_all(&[[0; MAGIC.len()], self.revision.to_be_bytes()].concat())?;
-        write_record(&mut out, &records::encode_head(&self.head))?;
+        write_record(&mut out, &self.head)?;
         self.marks_offset = out.stream_position()?;
         out.write_all(&self.marks)?;
         for write in writes {
-            write_record(&mut out, &records::encode_write(&write))?;
+            write_record(&mut out, &write)?;
         }
         out.seek(SeekFrom::Start(self.marks_offset + self.head.writes))?;
         drop(out);
@@ -95,11 +96,11 @@ impl Journal {
         let mut file = File::options().read(true).write(true).open(path)?;
         file.try_lock().map_err(|_| io::Error::other("another undo is using it"))?;
         if !read_bytes(&mut file, MAGIC.len() as u64).is_ok_and(|magic| magic == MAGIC[..]) {
-            return Err(io::Error::other("it is not a complete file of `synod undo`"));
+            return Err(io::Error::other("it is not a complete file of this version of `synod undo`"));
         }
 
         let revision = read_bytes(&mut file, 8)?.get_u64();
-        let head = records::decode_head(read_record(&mut file)?).ok_or_else(damaged)?;
+        let head = Head::unpack(&mut &read_record(&mut file)?[..]);
         let marks_offset = file.stream_position()?;
         let marks = read_bytes(&mut file, head.writes)?.to_vec();
         if marks.iter().any(|mark| *mark > WriteState::Skipped as u8) {
@@ -129,7 +130,7 @@ impl Journal {
             let body = read_record(&mut self.medium)?;
             self.next_index += 1;
             if mark < WriteState::Done as u8 {
-                let write = records::decode_write(body).ok_or_else(damaged)?;
+                let write = Write::unpack(&mut &body[..]);
                 return Ok(Some(Open { index, was_sent: mark == WriteState::Sent as u8, write }));
             }
         }
@@ -197,10 +198,12 @@ impl Journal {
     }
 }
 
-fn write_record(out: &mut impl io::Write, body: &[u8]) -> io::Result<()> {
+fn write_record(out: &mut impl io::Write, record: &impl Pack) -> io::Result<()> {
+    let mut body = Vec::new();
+    record.pack(&mut body);
     out.write_all(&(body.len() as u64).to_be_bytes())?;
-    out.write_all(body)?;
-    out.write_all(&crc32fast::hash(body).to_be_bytes())
+    out.write_all(&body)?;
+    out.write_all(&crc32fast::hash(&body).to_be_bytes())
 }
 
 fn read_record(from: &mut impl Read) -> io::Result<Bytes> {

@@ -4,7 +4,7 @@
 //! key, and then moved.
 
 use super::journal::{Open, WriteState};
-use super::writer::{CHANGED, EarlierRun, Stop, Writer};
+use super::writer::{CHANGED, MAY_BE_RESTORED, Stop, Writer};
 use crate::cli::collection_writes::entry::Entry;
 use crate::cli::collection_writes::large::{Outcome, Replacer};
 use crate::cli::collection_writes::loads::Loads;
@@ -17,8 +17,6 @@ use synod_client::{Cause, End};
 use synod_proto::kv::{Answer, Load};
 use synod_proto::wire::{Code, RequestOp, Served};
 
-const MAY_BE_RESTORED: &str = "an earlier run may have restored it, and workers may have taken its jobs";
-
 fn entry_of(open: &Open) -> Entry {
     open.write.entry().expect("a delete goes into a transaction")
 }
@@ -27,7 +25,7 @@ impl Writer<'_, '_> {
     /// The only request that a collection needs. `None`: it must be written alone.
     pub(super) fn load_request(&self, open: &Open) -> Option<RequestOp> {
         let overwrites = self.overwrites(&open.write);
-        if open.was_sent || self.may_repeat_jobs(open) || (open.write.version != 0 && !overwrites) {
+        if open.was_sent || self.may_be_restored(open) || (open.write.version != 0 && !overwrites) {
             return None;
         }
 
@@ -35,25 +33,6 @@ impl Writer<'_, '_> {
         let mut loads = Loads::of(&entry);
         let first = loads.next()?;
         loads.next().is_none().then(|| write(Load { if_absent: !overwrites, ..first }))
-    }
-
-    /// Whether this queue may have been restored since the plan, although no condition of its write would show that.
-    fn may_repeat_jobs(&self, open: &Open) -> bool {
-        let Some(earlier) = &self.run.earlier else { return false };
-        if !open.write.phase.has_queues() || self.run.is_forced {
-            return false;
-        }
-        let may_be_written = match earlier {
-            EarlierRun::Wrote(keys) => keys.contains(&open.write.key),
-            EarlierRun::Unknown => open.was_sent,
-        };
-
-        // A forced undo overwrites what others have written, so only its own write counts.
-        if self.journal.head.is_forced {
-            return may_be_written && open.was_sent;
-        }
-        // Any write would have ended the version that a replacement requires. But a key can be absent again.
-        may_be_written && open.write.version == 0
     }
 
     /// Notes the end of a [`Writer::load_request`].
@@ -73,11 +52,11 @@ impl Writer<'_, '_> {
     }
 
     pub(super) fn write_collection_alone(&mut self, open: &Open) -> Result<(), Stop> {
-        let may_repeat_jobs = self.may_repeat_jobs(open);
-        if (open.was_sent || may_repeat_jobs) && self.has_old_content(&entry_of(open))? {
+        let may_be_restored = self.may_be_restored(open);
+        if (open.was_sent || may_be_restored) && self.has_old_content(&entry_of(open))? {
             return Ok(self.journal.mark(slice::from_ref(open), |_| WriteState::Done)?);
         }
-        if may_repeat_jobs {
+        if may_be_restored {
             return Ok(self.conflict(open, MAY_BE_RESTORED)?);
         }
 

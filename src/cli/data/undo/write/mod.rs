@@ -1,6 +1,6 @@
 //! The third stage: saves the writes in a `journal` of `records`, and has the `writer` send them as `transactions` and `loads`.
 //!
-//! If they stop after any key may have been written, it prints the command that finishes them, and exits with 4.
+//! If they stop after any key may have been written, it prints the command that finishes them, and exits with 4 or by its signal.
 
 mod journal;
 mod loads;
@@ -49,11 +49,12 @@ pub(super) fn begin(context: &mut Context<'_>, plan: Plan, summary: Summary) -> 
     let selection = &plan.decisions.changes.selection;
     let head = Head {
         cluster_id: context.client.cluster_id().map_or(0, ClusterId::get),
-        request: crc32fast::hash(format!("{selection:?}").as_bytes()),
+        request: crc32fast::hash(format!("{selection:?}").as_bytes()).into(),
         is_forced: context.args.force && selection.target.is_none(),
         range: selection.target.map_or(selection.range.clone(), |db| Range::of_prefix(database::prefix(db))),
         writes: plan.totals.writes,
         skipped: summary.skipped,
+        is_part: summary.is_part,
         lost_up_to: summary.lost_up_to,
     };
     let run = Run::new(context, head.is_forced, None)?;
@@ -72,7 +73,7 @@ pub(super) fn begin(context: &mut Context<'_>, plan: Plan, summary: Summary) -> 
 pub(super) fn resume(context: &mut Context<'_>, path: &Path) -> Result<Exit, UndoError> {
     let journal = Journal::open(path)
         .map_err(|error| CliError::usage(format!("cannot resume from {}: {error}", path.display())))?;
-    let Head { cluster_id, skipped, lost_up_to, .. } = journal.head;
+    let Head { cluster_id, skipped, is_part, lost_up_to, .. } = journal.head;
     refusals::check_journal(&mut context.client, path, cluster_id, journal.revision)?;
 
     let mut written = Tree::default();
@@ -89,11 +90,11 @@ pub(super) fn resume(context: &mut Context<'_>, path: &Path) -> Result<Exit, Und
         Err(error) => return Err(error.into()),
     };
 
-    if let Some(lost) = lost_up_to {
-        print_error(&format!("this undo takes back only the changes after revision {lost}"));
+    if is_part {
+        print_error("this undo takes back only a part, as its first run has said");
     }
     let run = Run::new(context, context.args.force, Some(earlier))?;
-    Ok(run.write(context, journal, Summary { skipped, lost_up_to, ..Summary::default() })?)
+    Ok(run.write(context, journal, Summary { skipped, is_part, lost_up_to, ..Summary::default() })?)
 }
 
 impl Run {
@@ -175,14 +176,18 @@ fn end_unchanged(global: &Global, stop: Stop, summary: &Summary) -> CliResult {
 
 /// Ends an undo of which a part is done, or may be. Whatever its last request says, that is not "nothing was done".
 fn end_halfway(global: &Global, stop: Stop, summary: &Summary) -> CliResult {
+    let exit = if matches!(stop, Stop::Interrupted) {
+        Exit::Interrupted
+    } else {
+        Exit::Unknown
+    };
     match stop {
-        Stop::Interrupted => return Ok(Exit::Interrupted),
-        Stop::Failed(error @ Error::Unknown(_)) => return show_error(global, error),
+        Stop::Failed(error @ Error::Unknown(_)) => _ = show_error(global, error)?,
         Stop::Failed(Error::Io(error)) => print_error(&format!("its last transactions may still take effect: {error}")),
         Stop::Failed(error) => print_error(&format!("its last request has failed: {error}")),
         Stop::Local(error) => print_error(&error.to_string()),
-        Stop::Conflict => {}
+        Stop::Conflict | Stop::Interrupted => {}
     }
     summary.print(global);
-    Ok(Exit::Unknown)
+    Ok(exit)
 }

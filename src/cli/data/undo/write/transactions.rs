@@ -1,7 +1,7 @@
 //! Writes the strings and deletes of an undo, in transactions that require the planned version of each key.
 
 use super::journal::{Open, WriteState};
-use super::writer::{Batch, CHANGED, Stop, Writer};
+use super::writer::{Batch, CHANGED, MAY_BE_RESTORED, Stop, Writer};
 use crate::cli::data::undo::context::each_present;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -147,7 +147,10 @@ impl Writer<'_, '_> {
                 open.write.lease = None;
             }
 
-            if self.overwrites(&open.write) || entry.map_or(0, |entry| entry.value.version) == open.write.version {
+            if entry.is_none() && self.may_be_restored(&open) {
+                self.conflict(&open, MAY_BE_RESTORED)?;
+            } else if self.overwrites(&open.write) || entry.map_or(0, |entry| entry.value.version) == open.write.version
+            {
                 rest.push(open);
             } else if has_old_state(&open, entry) {
                 self.journal.mark(slice::from_ref(&open), |_| WriteState::Done)?;

@@ -10,6 +10,7 @@ use super::{Context, Run};
 use crate::cli::collection_writes::large::Replacer;
 use crate::cli::data::undo::operation::{Phase, TxnSize, Write, is_lock_key};
 use crate::cli::data::undo::report::step_line;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::{io, slice};
 use synod_client::WriteId;
@@ -18,6 +19,7 @@ use synod_command::console::{ProgressLine, report};
 use synod_engine::kv::Tree;
 
 pub(super) const CHANGED: &str = "it has changed meanwhile";
+pub(super) const MAY_BE_RESTORED: &str = "an earlier run may have restored it, and clients may have used it up";
 const STRANDED: &str = "it may have the elements of a key that was skipped";
 
 /// What this run has done.
@@ -31,7 +33,7 @@ pub(super) struct Tally {
     pub(super) unknown: Vec<WriteId>,
 }
 
-/// What an earlier run may have done with the queues that are still open.
+/// What an earlier run may have done with the writes that are still open.
 pub(super) enum EarlierRun {
     /// Only these keys have got a value since [`Journal::revision`].
     Wrote(Tree),
@@ -60,6 +62,8 @@ pub(super) struct Writer<'a, 'c> {
     pub(super) replacer: Option<Replacer>,
     /// The first write that no request has yet.
     next: Option<Open>,
+    /// A revision before each request that may still run, by the index of its first write.
+    sent_after: BTreeMap<usize, u64>,
 }
 
 /// The writes of one request: a transaction, or one collection. It is not empty.
@@ -68,11 +72,17 @@ pub(super) type Batch = Vec<Open>;
 impl Writer<'_, '_> {
     /// Makes the open writes. Returns what it has done, and why it has ended early.
     pub(super) fn write_all(context: &mut Context<'_>, run: &Run, journal: &mut Journal) -> (Tally, Option<Stop>) {
-        let has_stranded_elements = journal.count(WriteState::Skipped) > 0;
-        let progress = context.global.progress();
-        let tally = Tally::default();
-        let mut writer =
-            Writer { context, journal, run, progress, tally, has_stranded_elements, replacer: None, next: None };
+        let mut writer = Writer {
+            has_stranded_elements: journal.count(WriteState::Skipped) > 0,
+            progress: context.global.progress(),
+            context,
+            journal,
+            run,
+            tally: Tally::default(),
+            replacer: None,
+            next: None,
+            sent_after: BTreeMap::new(),
+        };
         let stop = writer.write_phases().err();
         writer.progress.end();
         (writer.tally, stop)
@@ -81,16 +91,8 @@ impl Writer<'_, '_> {
     fn write_phases(&mut self) -> Result<(), Stop> {
         let mut pipeline = Pipeline::new(&self.context.client);
         self.next = self.journal.next_open()?;
-        let mut previous_phase = None;
 
         while let Some(phase) = self.next.as_ref().map(|open| open.write.phase) {
-            // The history of the earlier phases is long, and says nothing about the queues.
-            if phase == Phase::AbsentQueues && previous_phase != Some(phase) && self.run.earlier.is_none() {
-                let revision = self.tally.revisions.iter().copied().fold(self.journal.revision, u64::max);
-                self.journal.set_revision(revision)?;
-            }
-            previous_phase = Some(phase);
-
             for batch in self.write_together(&mut pipeline, phase)? {
                 self.check_going()?;
                 match batch[0].write.action() {
@@ -119,7 +121,8 @@ impl Writer<'_, '_> {
                 return stop.map_or(Ok(alone), Err);
             };
             self.tally.unknown.extend(ended.write);
-            match self.on_ended(ended) {
+            let index = ended.tag[0].index;
+            match self.on_ended(ended).inspect(|_| _ = self.sent_after.remove(&index)) {
                 Ok(refused) => alone.extend(refused),
                 // An unknown outcome matters more than any other reason.
                 Err(new) if stop.is_none() || matches!(&new, Stop::Failed(error) if error.is_maybe_done()) => {
@@ -141,11 +144,14 @@ impl Writer<'_, '_> {
                 continue;
             }
 
+            self.note_sending(&batch[0])?;
             let request = match batch[0].write.action() {
+                Some(_) if batch.iter().any(|open| self.may_be_restored(open)) => None,
                 Some(_) => Some(self.txn_request(&batch)),
                 None => self.load_request(&batch[0]),
             };
             let Some(request) = request else {
+                self.sent_after.remove(&batch[0].index);
                 alone.push(batch);
                 break;
             };
@@ -153,6 +159,37 @@ impl Writer<'_, '_> {
             pipeline.submit(&mut self.context.client, request, batch);
         }
         Ok(())
+    }
+
+    /// Advances the journal's revision until the queues begin, because a large undo displaces the history of its beginning.
+    fn note_sending(&mut self, open: &Open) -> io::Result<()> {
+        if self.run.earlier.is_some() || open.write.phase > Phase::AbsentHashes {
+            return Ok(());
+        }
+        let latest = self.tally.revisions.last().copied().unwrap_or(self.journal.revision);
+        self.sent_after.insert(open.index, latest);
+        self.journal.set_revision(self.sent_after.first_key_value().map_or(latest, |(_, oldest)| *oldest))
+    }
+
+    /// Whether a key may have been restored since the plan, although no condition of its write would show that.
+    pub(super) fn may_be_restored(&self, open: &Open) -> bool {
+        let may_be_written = match &self.run.earlier {
+            Some(_) if self.run.is_forced || open.write.content.is_none() => false,
+            Some(EarlierRun::Wrote(keys)) => {
+                keys.contains(&open.write.key) && (open.was_sent || open.write.phase.has_queues())
+            }
+            Some(EarlierRun::Unknown) => open.was_sent,
+            None => false,
+        };
+
+        // A forced undo overwrites what others have written, so only its own write counts. Otherwise, any write would have
+        // ended the version that a replacement requires. But a key can be absent again.
+        let is_unguarded = if self.journal.head.is_forced {
+            open.was_sent
+        } else {
+            open.write.version == 0
+        };
+        may_be_written && is_unguarded
     }
 
     /// Takes the writes of the next request, without those that are no longer wanted.
