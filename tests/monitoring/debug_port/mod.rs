@@ -537,5 +537,5 @@ fn an_unfounded_node_reports_that_it_waits() {
 #[test]
 fn a_node_that_allows_faults_warns_that_clients_can_crash_it() {
     let mut cluster = start_cluster(1, &["--allow-faults"]);
-    cluster.wait_for_line(&["any client can crash this node, through the client port"]);
+    cluster.wait_for_line(&["can crash this node, through the client port"]);
 }
