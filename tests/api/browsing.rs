@@ -3,6 +3,7 @@
 use super::client::Api;
 use crate::support::TestCluster;
 use crate::support::redis::Redis;
+use crate::support::run::Run;
 use serde_json::{Value, json};
 
 pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
