@@ -38,6 +38,11 @@ pub fn foreign_on_binary_port(input: &[u8], has_ended: bool) -> Option<Foreign> 
     (is_whole || is_tls(line)).then(|| foreign(line).unwrap_or(Foreign::Other))
 }
 
+/// Whether a connection begins with the request for a channel, which the binary port serves too.
+pub fn asks_for_channel(input: &[u8]) -> bool {
+    input.starts_with(b"GET /v1/channel ")
+}
+
 /// Whether the first bytes begin a TLS handshake.
 pub fn is_tls(first: &[u8]) -> bool {
     first.first() == Some(&TLS_HANDSHAKE)

@@ -56,6 +56,12 @@ pub const HTTP_CONNECTIONS_MAX: usize = 64;
 pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which an idle connection of the HTTP API is closed. Load balancers close theirs after a minute, and should be first.
 pub const API_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// Maximum number of open calls on one channel.
+pub(crate) const CHANNEL_CALLS_MAX: usize = 32_768;
+/// About the memory of a watch or wait on a channel.
+pub(crate) const CHANNEL_CALL_BYTES: usize = 2048;
+/// Maximum number of watches on one channel that read their initial values at once.
+pub(crate) const CHANNEL_SCANS_MAX: usize = 4;
 /// Time for nodes to report what happened, for a trace.
 pub const TRACE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a node to answer a relayed command. A data command gets `--request-timeout` in addition.

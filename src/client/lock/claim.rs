@@ -211,7 +211,8 @@ impl Claim {
     }
 
     /// As [`Claim::watched`], but with the seats if the claim waits for one.
-    pub(crate) fn watched_range(&self) -> Range {
+    #[doc(hidden)]
+    pub fn watched_range(&self) -> Range {
         match &self.seats {
             Some(seats) if !matches!(self.state, State::Following { .. }) => seats.range(),
             _ => Range::of_key(self.watched().clone()),

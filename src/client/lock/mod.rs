@@ -33,6 +33,8 @@ use synod_proto::kv::lock::KEPT_SUFFIX;
 
 #[doc(hidden)]
 pub use queue::Shortlist;
+#[doc(hidden)]
+pub use seats::Seats;
 pub use seats::{HOLDERS_MAX, holders_in, seat_key, seat_range};
 pub use synod_proto::kv::lock::{PREFIX, QUEUE_PREFIX};
 

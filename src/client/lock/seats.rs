@@ -83,7 +83,7 @@ fn ttl_in(value: &[u8]) -> Option<Duration> {
 
 /// The seats of a lock, as one contender knows them.
 #[derive(Clone, Debug)]
-pub(super) struct Seats {
+pub struct Seats {
     holders: u32,
     /// The gate, with the longest TTL among the contender and the holders that it has last seen.
     gate: Expiring,
@@ -96,7 +96,8 @@ pub(super) struct Seats {
 }
 
 impl Seats {
-    pub(super) fn new(key: Bytes, holders: u32, ttl: Duration) -> Seats {
+    /// The seats of the lock with this key, for a contender with this TTL.
+    pub fn new(key: Bytes, holders: u32, ttl: Duration) -> Seats {
         let lease = Some([&key, GATE_LEASE_SUFFIX.as_bytes()].concat().into());
         Seats { holders, gate: Expiring { key, lease, is_borrowed: false, ttl }, version: None, seat: 1, ttl }
     }
@@ -111,7 +112,7 @@ impl Seats {
     }
 
     /// The gate and all seats.
-    pub(super) fn range(&self) -> Range {
+    pub fn range(&self) -> Range {
         let end = end_of_prefix(&[&self.gate.key, SEAT_LABEL.as_bytes()].concat());
         Range { end, ..Range::of_key(self.gate.key.clone()) }
     }
@@ -180,12 +181,12 @@ impl Seats {
     }
 
     /// The condition that the gate still admits the contender.
-    pub(super) fn is_admitted(&self) -> Condition {
+    pub fn is_admitted(&self) -> Condition {
         Condition::value(self.gate.key.clone(), self.gate_value())
     }
 
     /// `gate-outlives-seats`
-    pub(super) fn renew_gate(&self) -> Action {
+    pub fn renew_gate(&self) -> Action {
         self.gate.renew()
     }
 
@@ -197,7 +198,13 @@ impl Seats {
     /// The request that removes the gate if all seats are empty. Otherwise it frees the seat `own`, which a holder still has
     /// if it has lost the lock with the gate.
     pub(super) fn clean_up(&self, own: &Expiring) -> RequestOp {
-        let is_unused = self.keys().map(Condition::absent).chain([self.is_admitted()]);
-        write(Txn::when(is_unused).then(self.gate.remove().chain(own.revoke())).otherwise(own.revoke()))
+        let mut txn = self.remove_unused_gate();
+        txn.then.extend(own.revoke());
+        write(txn.otherwise(own.revoke()))
+    }
+
+    /// The transaction that removes the gate if all seats are empty.
+    pub fn remove_unused_gate(&self) -> Txn {
+        Txn::when(self.keys().map(Condition::absent).chain([self.is_admitted()])).then(self.gate.remove())
     }
 }

@@ -11,6 +11,7 @@ use crate::host::Node;
 use crate::limits::{NO_DESCRIPTORS, READ_BUDGET_BYTES, USER_TIMEOUT};
 use crate::monitor::drops::DropReason;
 use crate::port::Port;
+use crate::protocols::api::{self, Entrance};
 use crate::protocols::{self, binary};
 use crate::session::ProtocolSession;
 use crate::stalls::forget_stalls;
@@ -62,6 +63,16 @@ impl Gateway {
         client.channel = channel;
         let session = binary::open(&mut client, hello);
         self.add(client, Some(Port::Binary), session, now);
+    }
+
+    /// Opens a session for a connection of the binary port that [asks for a channel](crate::first_line::asks_for_channel).
+    pub fn adopt_http(&mut self, connection: Handover, channel: Channel, now: Time) {
+        let id = connection.id;
+        let mut client = Client::new(id, Some(connection.remote), connection.buffers);
+        client.channel = channel;
+        let (port, session) = api::open(&mut self.shared, &mut client, Entrance::MainPort, now);
+        self.add(client, Some(port), session, now);
+        self.evict(id, now);
     }
 
     /// Sends the last bytes of a connection of the binary port that was refused, and closes it after a moment.

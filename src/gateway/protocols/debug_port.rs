@@ -88,6 +88,6 @@ fn open_api(context: &mut Context<'_>) -> Step {
         context.finish(api::refusal_when_off());
         return Step::NeedsInput;
     }
-    let (port, session) = api::open(context.shared, context.client, true, context.now);
+    let (port, session) = api::open(context.shared, context.client, api::Entrance::DebugPort, context.now);
     Step::Become(port, session)
 }

@@ -50,7 +50,7 @@ pub(crate) fn open(
         Port::Binary => unreachable!("clients of the binary port are adopted after their HELLO"),
         Port::Debug => Box::<debug_port::FirstLine>::default(),
         Port::Http => Box::new(http::HttpSession::new(true, now)),
-        Port::Api => return api::open(shared, client, false, now),
+        Port::Api => return api::open(shared, client, api::Entrance::ApiPort, now),
         Port::Redis | Port::Sentinel => front.open(shared, port, client, now),
     };
     (port, session)

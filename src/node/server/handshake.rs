@@ -58,10 +58,34 @@ impl Server {
 
         if is_client && let Some(connection) = self.detach(number, "", now) {
             self.gateway.adopt(connection, channel, &hello, now);
-            if let Some(link) = self.links.get_mut(number) {
-                link.is_adopted = true;
-                socket::limit_unread_input(link.connection.stream(), self.config.buffer_bytes);
-            }
+            self.note_adopted(number);
+        }
+    }
+
+    /// Hands a connection that asks for a channel instead of sending a HELLO to the gateway.
+    pub(super) fn on_channel_request(&mut self, number: u64, now: Time) {
+        let Some(side) = self.links.get(number).and_then(|link| link.peer_side.as_ref()) else {
+            return;
+        };
+        let channel = side.state.channel().clone();
+        if !self.has_descriptor_for(Port::Api) {
+            self.gateway.monitor().metrics.refused += 1;
+            return self.close(number, NO_DESCRIPTORS, now);
+        }
+        if channel == Channel::Plain {
+            self.tls.plain_seen = Some(now);
+        }
+
+        if let Some(connection) = self.detach(number, "", now) {
+            self.gateway.adopt_http(connection, channel, now);
+            self.note_adopted(number);
+        }
+    }
+
+    fn note_adopted(&mut self, number: u64) {
+        if let Some(link) = self.links.get_mut(number) {
+            link.is_adopted = true;
+            socket::limit_unread_input(link.connection.stream(), self.config.buffer_bytes);
         }
     }
 

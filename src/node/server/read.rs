@@ -88,6 +88,10 @@ impl Server {
             let role = side.state.role();
             let buffers = &mut side.buffers;
 
+            if role == Role::Fresh && first_line::asks_for_channel(&buffers.input) {
+                self.on_channel_request(number, now);
+                continue;
+            }
             if role == Role::Fresh && first_line::is_no_frame(&buffers.input) {
                 let Some(foreign) = first_line::foreign_on_binary_port(&buffers.input, false) else {
                     return true; // wait for more bytes, until the deadline for HELLO

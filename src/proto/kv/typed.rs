@@ -33,6 +33,12 @@ impl TypedValue {
         }
     }
 
+    /// The string in a value of [`RangeContent::Tagged`]. `None`: it is a collection.
+    #[inline]
+    pub fn string_in(tagged: &[u8]) -> Option<&[u8]> {
+        tagged.strip_prefix(&[STRING_TAG])
+    }
+
     /// The type as Redis's `TYPE` names it.
     pub fn type_name(&self) -> &'static str {
         match self {

@@ -31,7 +31,7 @@ pub use super::limits::{
 use super::limits::{FRAME_BYTES_MIN, PROMISE_PART_BYTES};
 
 /// Length and crc.
-const PREFIX_BYTES: usize = 8;
+pub(super) const PREFIX_BYTES: usize = 8;
 /// Bytes before the body.
 pub const HEADER_BYTES: usize = PREFIX_BYTES + FRAME_BYTES_MIN;
 
@@ -58,8 +58,8 @@ const _: () = assert!(
 const SMALL_FRAME_BYTES: usize = 128;
 /// Below this size, copying a body is cheaper than combining two checksums.
 const SHARED_BODY_BYTES_MIN: usize = 8 << 10;
-/// Flag: further replies to the same request follow. This version never sets it, not even for a watch.
-const FLAG_MORE: u8 = 1;
+/// Flag: further replies to the same request follow. Only a [channel](super::channel) sets it.
+pub(super) const FLAG_MORE: u8 = 1;
 
 /// The fields of a frame's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,6 +152,19 @@ pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
 /// Any [`FrameError`]; the buffer is unusable afterwards, because the start of the next frame is unknown.
 #[inline]
 pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header, Bytes)>, FrameError> {
+    let Some(bytes) = check_first(buffer, limit)? else {
+        return Ok(None);
+    };
+
+    let header = read_header(&buffer[PREFIX_BYTES..])?;
+    buffer.advance(HEADER_BYTES);
+    let body = buffer.split_to(bytes - HEADER_BYTES).freeze();
+    Ok(Some((header, body)))
+}
+
+/// Checks the length and the checksum of the first frame, and returns its size. `None`: it is incomplete.
+#[inline]
+pub(super) fn check_first(buffer: &mut [u8], limit: usize) -> Result<Option<usize>, FrameError> {
     let Some(length_field) = buffer.get(..4) else {
         return Ok(None);
     };
@@ -174,11 +187,7 @@ pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header,
     if stated != computed {
         return Err(FrameError::Checksum { stated, computed });
     }
-
-    let header = read_header(&bytes[PREFIX_BYTES..])?;
-    buffer.advance(HEADER_BYTES);
-    let body = buffer.split_to(length_bytes - FRAME_BYTES_MIN).freeze();
-    Ok(Some((header, body)))
+    Ok(Some(bytes.len()))
 }
 
 /// The header of the first frame, once it has arrived. No checksum has confirmed it yet.
@@ -380,13 +389,19 @@ fn read_header(content: &[u8]) -> Result<Header, FrameError> {
 
 /// The CRC of a frame's length and content. Overwrites the crc field with the length, so that one pass covers both.
 fn checksum(frame: &mut [u8]) -> u32 {
+    begin_checksum(frame).finalize()
+}
+
+/// The same for the first part of a frame.
+#[inline]
+pub(super) fn begin_checksum(frame: &mut [u8]) -> crc32fast::Hasher {
     /// Creating a hasher detects the CPU's features, so that is done once and the hasher is cloned.
     static FRESH: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
 
     frame.copy_within(..4, 4);
     let mut hasher = FRESH.clone();
     hasher.update(&frame[4..]);
-    hasher.finalize()
+    hasher
 }
 
 #[cfg(test)]

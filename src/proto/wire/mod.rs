@@ -21,6 +21,7 @@ mod author;
 pub mod body;
 pub mod bytes;
 mod cause;
+pub mod channel;
 mod cluster_config;
 mod code;
 mod command;

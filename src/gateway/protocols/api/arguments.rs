@@ -13,6 +13,8 @@ pub(super) struct Arguments<'a> {
     /// The key or lease id in the path.
     pub(super) subject: Bytes,
     pub(super) headers: &'a Headers<'a>,
+    /// Whether the call came through a channel, which has other forms for some answers.
+    pub(super) is_on_channel: bool,
     parameters: Vec<(&'static str, Bytes)>,
 }
 
@@ -39,7 +41,7 @@ impl<'a> Arguments<'a> {
             parameters.push((name, percent_decoded(&value.replace('+', " "))?));
         }
 
-        Ok(Arguments { subject: percent_decoded(subject)?, headers, parameters })
+        Ok(Arguments { subject: percent_decoded(subject)?, headers, is_on_channel: false, parameters })
     }
 
     pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
@@ -92,6 +94,9 @@ pub(super) fn shown(text: &str) -> String {
 
 /// Decodes the percent escapes of a part of a URL.
 fn percent_decoded(text: &str) -> Result<Bytes, ApiError> {
+    if text.is_empty() {
+        return Ok(Bytes::new());
+    }
     if !text.contains('%') {
         return Ok(Bytes::copy_from_slice(text.as_bytes()));
     }

@@ -16,7 +16,7 @@ use synod_proto::wire::{Code, RequestOp, Served};
 /// A call with any number of operations gives up after this time, which is shorter than the timeouts of proxies.
 pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// One request, from its arguments to its response. Under an idempotency key, at most one of its operations is a write.
+/// One request, from its arguments to its response. If it has a name, that applies to its first write.
 pub(super) trait Call: Debug + Send {
     /// The body has arrived.
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError>;
@@ -41,12 +41,27 @@ pub(super) trait Call: Debug + Send {
     }
 
     /// The last operation may have had an effect.
-    fn on_unknown(&mut self, code: Code) -> ApiError {
-        ApiError::of_code(code, String::new())
+    fn on_unknown(&mut self, code: Code) -> Result<CallStep, ApiError> {
+        Err(ApiError::of_code(code, String::new()))
     }
 
-    /// A [`CallStep::AwaitRemoval`] has ended. `None`: its time is up, or its watch may have missed the removal.
-    fn on_wake(&mut self, _removal: Option<&KeyChange>, _now: Time) -> Result<CallStep, ApiError> {
+    /// Whether the call may wait or watch, so that its client can cancel it.
+    fn may_last(&self) -> bool {
+        false
+    }
+
+    /// Whether the call renews its client's lease while it waits.
+    fn keeps_place(&self) -> bool {
+        false
+    }
+
+    /// Whether this change ends a [`CallStep::AwaitChange`].
+    fn is_woken_by(&self, _: &KeyChange) -> bool {
+        true
+    }
+
+    /// A [`CallStep::AwaitChange`] has ended. `None`: its time is up, or its watch may have missed the change.
+    fn on_wake(&mut self, _change: Option<&KeyChange>, _now: Time) -> Result<CallStep, ApiError> {
         Err(ApiError::unexpected())
     }
 }
@@ -55,7 +70,7 @@ pub(super) trait Call: Debug + Send {
 pub(super) struct Facts<'a, 'b> {
     /// The highest protocol version that this node knows to be in force.
     pub(super) version: u16,
-    /// From the request's `Idempotency-Key`. A call that is idempotent by itself clears it.
+    /// The name of the call's write. A call that is idempotent by itself clears it.
     pub(super) name: Option<Idempotency>,
     pub(super) cluster: ClusterView,
     pub(super) machine: &'a Machine,
@@ -67,9 +82,13 @@ pub(super) struct Facts<'a, 'b> {
 pub(super) enum CallStep {
     Ask(RequestOp),
     Respond(Response),
-    /// Nothing is to be done until the key is removed after this revision, or until this time.
-    AwaitRemoval {
-        key: Bytes,
+    /// Only on a channel: the answer to a get, which has these numbers and then the value.
+    Item([u64; 4], Bytes),
+    /// Only on a channel: the answer to a put or delete.
+    Revision(u64),
+    /// Nothing is to be done until a key of the range changes after this revision, or until this time.
+    AwaitChange {
+        range: Range,
         after: u64,
         until: Time,
     },

@@ -23,7 +23,7 @@ pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// attempt finds the record.
 pub(super) const PAUSED_TIMEOUT_MAX: Duration = Duration::from_secs(13);
 
-/// What the headers of a request say about the identity of its write.
+/// What a request says about the identity of its write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Idempotency {
     Key {
@@ -32,6 +32,10 @@ pub(super) enum Idempotency {
     },
     /// To the cluster, this is the write of a native client.
     Ticket(WriteId),
+    /// The client of a channel has named the write itself.
+    Named(WriteId),
+    /// The same, but the write is to be settled instead of run.
+    Settled(WriteId),
 }
 
 /// The part of an [`Idempotency`] that is known from the request's head, before its body has arrived.
@@ -98,7 +102,8 @@ impl Idempotency {
                 request.number = number;
                 request.low = 0; // the key's record has no earlier reply
             }
-            Idempotency::Ticket(write) => {
+            Idempotency::Settled(_) => {} // the local client has named it
+            Idempotency::Ticket(write) | Idempotency::Named(write) => {
                 request.writer = write.writer();
                 request.number = write.number;
                 request.low = write.number; // frees the reply to the previous write
@@ -117,13 +122,27 @@ impl Idempotency {
             (Idempotency::Ticket(_), Code::NumberForgotten | Code::NumberReused) => {
                 Some(ApiError::bad_ticket("was used for another request"))
             }
+            (Idempotency::Named(_), Code::TooLate | Code::TooEarly | Code::NumberForgotten | Code::NumberReused) => {
+                Some(ApiError::stale_name(code))
+            }
             _ => None,
         }
     }
 
+    /// The write that is to be settled.
+    pub(super) fn settled(self) -> Option<WriteId> {
+        let Idempotency::Settled(write) = self else { return None };
+        Some(write)
+    }
+
     /// Bits that look random, and are the same for every repeat of the request.
     pub(super) fn bits(self) -> u64 {
-        let (Idempotency::Key { id, number } | Idempotency::Ticket(WriteId { client: id, number, .. })) = self;
+        let (id, number) = match self {
+            Idempotency::Key { id, number } => (id, number),
+            Idempotency::Ticket(write) | Idempotency::Named(write) | Idempotency::Settled(write) => {
+                (write.client, write.number)
+            }
+        };
         hash(&[&id.to_be_bytes(), &number.to_be_bytes()]) as u64
     }
 }

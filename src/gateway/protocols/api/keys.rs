@@ -4,6 +4,7 @@ use super::arguments::{Arguments, decimal};
 use super::at::At;
 use super::call::{Call, CallStep, Facts, Freshness, action_of, page_of};
 use super::json::Object;
+use super::lean;
 use super::response::{ApiError, Response};
 use super::txn::Expiry;
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
     Action, ActionAnswer, Answer, Condition, Details, Done, Op, Query, Range, RangeContent, Test, Ttl, Txn, TypedValue,
 };
-use synod_proto::wire::RequestOp;
+use synod_proto::wire::{Code, RequestOp};
 
 /// A key as responses show it.
 #[derive(Debug)]
@@ -141,6 +142,7 @@ fn key_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
 struct Get {
     key: Bytes,
     is_raw: bool,
+    is_on_channel: bool,
     freshness: Freshness,
     at: At,
     if_match: Option<Tags>,
@@ -151,7 +153,8 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
     let [if_match, if_none_match] = Tags::of(arguments)?;
     Ok(Box::new(Get {
         key: key_of(arguments)?,
-        is_raw: arguments.flag("raw")?,
+        is_raw: arguments.flag("raw")? && !arguments.is_on_channel,
+        is_on_channel: arguments.is_on_channel,
         freshness: Freshness::of(arguments.flag("stale")?),
         at: At::of(arguments, "at")?,
         if_match,
@@ -160,8 +163,29 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
 }
 
 impl Get {
+    /// Only the details of a past value have its TTL.
+    fn needs_details(&self) -> bool {
+        if self.is_on_channel { self.at.is_given() } else { !self.is_raw }
+    }
+
+    /// The answer on a channel.
+    fn lean_item(&self, mut entry: Entry, revision: u64) -> Result<CallStep, ApiError> {
+        if self.needs_details() {
+            let item = Item::of(&entry)?;
+            if let Some(type_name) = item.collection {
+                return Err(ApiError::of_code(
+                    Code::WrongType,
+                    format!("the key holds a Redis {type_name}, and not a string"),
+                ));
+            }
+            entry = item.entry;
+        }
+        let numbers = [revision, entry.value.version, entry.value.created, lean::ttl_field(&entry)];
+        Ok(CallStep::Item(numbers, entry.value.value))
+    }
+
     fn read(&self) -> CallStep {
-        let query = if self.is_raw {
+        let query = if !self.needs_details() {
             Query::Keys(vec![self.key.clone()])
         } else {
             Query::Range(Range::of_key(self.key.clone()).with_details())
@@ -182,6 +206,10 @@ impl Call for Get {
         }
 
         let entry = page_of(done.answer)?.entries.pop().ok_or_else(|| ApiError::not_found().at(done.revision))?;
+        if self.is_on_channel {
+            return self.lean_item(entry, done.revision);
+        }
+
         let version = entry.value.version;
         if self.if_match.as_ref().is_some_and(|tags| !tags.contain(version)) {
             return Err(ApiError::precondition_failed().at(done.revision));
@@ -213,6 +241,7 @@ struct Write {
     /// of them is current.
     choices: Option<Vec<u64>>,
     value: Bytes,
+    is_on_channel: bool,
 }
 
 pub(super) fn put(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
@@ -251,9 +280,21 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
         Some(Tags::Versions(_)) => return Err(ApiError::bad_request("a write takes only * in If-None-Match")),
     };
 
+    let has_version = match arguments.number("if_version")? {
+        Some(version) if version > 1 << 62 => return Err(ApiError::bad_request("if_version is too high")),
+        version => version.map(Test::of_version),
+    };
+
     let condition = |test| Condition { key: key.clone(), test };
-    let conditions = matches.into_iter().chain(is_absent).map(condition).collect();
-    Ok(Box::new(Write { key, conditions, expiry, choices, value: Bytes::new() }))
+    let conditions = matches.into_iter().chain(is_absent).chain(has_version).map(condition).collect();
+    Ok(Box::new(Write {
+        key,
+        conditions,
+        expiry,
+        choices,
+        value: Bytes::new(),
+        is_on_channel: arguments.is_on_channel,
+    }))
 }
 
 impl Write {
@@ -311,6 +352,10 @@ impl Call for Write {
         };
         if is_absent {
             return Err(ApiError::not_found().at(revision));
+        }
+
+        if self.is_on_channel {
+            return Ok(CallStep::Revision(revision));
         }
 
         // Only a PUT has an `expiry`. The key's new version is the revision of the write; after a DELETE it has none.

@@ -2,6 +2,7 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, CallStep, Facts, Freshness, action_of, page_of};
+use super::holds::Hold;
 use super::idempotency::Idempotency;
 use super::json::{self, Object, bytes_field};
 use super::list::limit_of;
@@ -23,22 +24,24 @@ struct GrantBody {
 struct Change {
     /// `None`: a grant, until its body has arrived.
     action: Option<Action>,
+    /// Whether the response has the hold of the lease.
+    shows_hold: bool,
 }
 
-pub(super) fn grant(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    Ok(Box::new(Change { action: None }))
+pub(super) fn grant(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
+    Ok(Box::new(Change { action: None, shows_hold: arguments.is_on_channel }))
 }
 
 pub(super) fn keep_alive(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
     let lease = id_of(arguments)?;
     let action = Some(Action::KeepAlive { lease });
-    Ok(Box::new(Change { action }))
+    Ok(Box::new(Change { action, shows_hold: false }))
 }
 
 pub(super) fn revoke(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
     let lease = id_of(arguments)?;
     let action = Some(Action::Revoke { lease });
-    Ok(Box::new(Change { action }))
+    Ok(Box::new(Change { action, shows_hold: false }))
 }
 
 fn id_of(arguments: &Arguments<'_>) -> Result<Bytes, ApiError> {
@@ -80,6 +83,9 @@ impl Call for Change {
         let response = Response::json(|object| {
             object.bytes("id", lease);
             object.value(name, &number);
+            if self.shows_hold {
+                object.value("hold", &Hold { lease: lease.clone(), lock: None }.encode());
+            }
             object.value("revision", &revision);
         });
         Ok(CallStep::Respond(match self.action {

@@ -10,6 +10,7 @@ use super::arguments::Arguments;
 use super::at::At;
 use super::call::{Call, CallStep, Facts, Freshness, page_of};
 use super::keys::Item;
+use super::lean;
 use super::response::{ApiError, Response};
 use super::search::Search;
 use bytes::Bytes;
@@ -75,6 +76,9 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
     }
 
     let search = Search::of(arguments)?;
+    if arguments.is_on_channel && !is_counting && delimiter.is_none() && search.is_none() {
+        return lean_list(arguments, reverse);
+    }
     let content = match search {
         Some(_) if is_counting || delimiter.is_some() || reverse => {
             return Err(ApiError::bad_request("contains cannot be combined with count_only, delimiter or reverse"));
@@ -171,12 +175,7 @@ impl List {
             return Ok(page.next);
         }
 
-        // The read has asked for one extra key, which only shows where the range continues.
-        if page.entries.len() == self.range.limit as usize {
-            let beyond = page.entries.pop();
-            let first_outside = if self.range.reverse { page.entries.last() } else { beyond.as_ref() };
-            page.next = first_outside.map(|entry| entry.key.clone());
-        }
+        drop_extra_key(&mut page, &self.range);
 
         // A search reads names alone until one matches. The next read then fetches the details, from that key on.
         if let Some(search) = &mut self.search
@@ -234,5 +233,63 @@ impl List {
             }
             object.value("revision", &revision);
         })
+    }
+}
+
+/// A read asks for one extra key, which only shows where the range continues.
+fn drop_extra_key(page: &mut Page, range: &Range) {
+    if page.entries.len() == range.limit as usize {
+        let beyond = page.entries.pop();
+        let first_outside = if range.reverse { page.entries.last() } else { beyond.as_ref() };
+        page.next = first_outside.map(|entry| entry.key.clone());
+    }
+}
+
+/// A flat page for a channel.
+#[derive(Debug)]
+struct LeanList {
+    range: Range,
+    freshness: Freshness,
+    at: At,
+}
+
+fn lean_list(arguments: &Arguments<'_>, reverse: bool) -> Result<Box<dyn Call>, ApiError> {
+    let at = At::of(arguments, "at")?;
+    let content = if arguments.flag("keys_only")? {
+        RangeContent::Keys
+    } else if at.is_given() {
+        RangeContent::Details // only these have the TTL of a past value
+    } else {
+        RangeContent::Tagged
+    };
+
+    let range = Range { content, reverse, limit: limit_of(arguments)? as u32 + 1, ..arguments.range() };
+    Ok(Box::new(LeanList { range, freshness: Freshness::of(arguments.flag("stale")?), at }))
+}
+
+impl LeanList {
+    fn read(&self) -> CallStep {
+        CallStep::read(Query::Range(self.range.clone()).at(self.at.revision()), self.freshness)
+    }
+}
+
+impl Call for LeanList {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
+        Ok(self.at.lookup(self.freshness).unwrap_or_else(|| self.read()))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
+        if self.at.receive(&done) {
+            return Ok(self.read());
+        }
+
+        let mut page = page_of(done.answer)?;
+        drop_extra_key(&mut page, &self.range);
+        if self.range.content == RangeContent::Details {
+            for entry in &mut page.entries {
+                (_, *entry) = entry.split_details().ok_or_else(ApiError::unexpected)?;
+            }
+        }
+        Ok(CallStep::Respond(Response::raw(lean::page(done.revision, &page, self.range.content).into())))
     }
 }

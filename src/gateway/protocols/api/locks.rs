@@ -5,6 +5,7 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
+use super::holds::{HeldLock, Hold};
 use super::idempotency::hash;
 use super::json::{self, bytes_field};
 use super::response::{ApiError, Response};
@@ -12,7 +13,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};
-use synod_client::lock::{PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, key_of};
+use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, key_of};
 use synod_client::{Cause, End, Failure, lease};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -22,8 +23,8 @@ use synod_proto::wire::{Code, Served};
 /// The longest name that leaves space for the keys of its queue.
 const NAME_BYTES_MAX: usize = KEY_BYTES_MAX - QUEUE_PREFIX.len() - 1 - lease::ID_DIGITS;
 const HOLDER_BYTES_MAX: usize = 4096;
-/// The maximum wait of one request. It is bounded because the node renews the lease meanwhile, even if the client has
-/// died.
+/// The maximum wait of one HTTP request. It is bounded because the node renews the lease meanwhile, even if the client has
+/// died. A channel notices that by the client's silence.
 const WAIT_MS_MAX: u64 = 60_000;
 
 #[derive(Debug, Deserialize)]
@@ -32,6 +33,7 @@ struct LockBody {
     lease: Option<String>,
     lease_base64: Option<String>,
     holder: Option<String>,
+    holders: Option<u32>,
     wait_ms: Option<u64>,
     keep_place: Option<bool>,
 }
@@ -41,6 +43,7 @@ struct LockBody {
 pub(super) struct Wanted {
     lease: Bytes,
     holder: String,
+    holders: u32,
     wait: Duration,
     /// Whether the request gives up its place in the queue if it does not get the lock.
     leaves: bool,
@@ -54,8 +57,13 @@ struct Acquire {
     claim: Option<Claim>,
     /// Taken from the node's state at the beginning, until the claim gets it.
     shortlist: Option<Shortlist>,
-    /// The last operation gives up the place.
-    is_leaving: bool,
+    /// What the last operation does in place of a step of the claim.
+    errand: Option<Errand>,
+    is_on_channel: bool,
+    /// Whether the last operation has created the key of the lock or of a seat.
+    has_created: bool,
+    /// When the lease must be renewed, if the claim has no place in the queue, whose renewals would do that.
+    renew_at: Time,
     ttl: Duration,
     /// When the wait ends.
     until: Time,
@@ -65,15 +73,29 @@ struct Acquire {
     revision: u64,
 }
 
+#[derive(Debug)]
+enum Errand {
+    /// Renews the lease of a claim without a place.
+    Renew,
+    /// Gives up the place, and the request ends without the lock.
+    Leave,
+    /// Removes the place that a repeated request has taken, although its lease had this seat already.
+    Tidy(HeldLock, Bytes),
+}
+
 pub(super) fn lock(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
     match arguments.subject.len() {
-        1..=NAME_BYTES_MAX => Ok(Box::new(Acquire { key: key_of(&arguments.subject), ..Acquire::default() })),
+        1..=NAME_BYTES_MAX => Ok(Box::new(Acquire {
+            key: key_of(&arguments.subject),
+            is_on_channel: arguments.is_on_channel,
+            ..Acquire::default()
+        })),
         _ => Err(ApiError::bad_request(format!("a lock name must have 1 to {NAME_BYTES_MAX} bytes"))),
     }
 }
 
 /// Reads the body of a request for the lock with this key.
-pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
+pub(super) fn parse(key: &[u8], body: &[u8], is_on_channel: bool) -> Result<Wanted, ApiError> {
     let body: LockBody = json::read(body)?;
     let lease = bytes_field("lease", body.lease, body.lease_base64).map_err(ApiError::bad_request)?;
 
@@ -88,21 +110,32 @@ pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
     if holder.len() > HOLDER_BYTES_MAX {
         return Err(ApiError::bad_request(format!("holder can have at most {HOLDER_BYTES_MAX} bytes")));
     }
-    let wait_ms = body.wait_ms.unwrap_or(0);
-    if wait_ms > WAIT_MS_MAX {
+    let holders = body.holders.unwrap_or(1);
+    if !(1..=HOLDERS_MAX).contains(&holders) {
+        return Err(ApiError::bad_request(format!("holders must be 1 to {HOLDERS_MAX}")));
+    }
+
+    let wait = check_wait(body.wait_ms, is_on_channel)?;
+    Ok(Wanted { lease, holder, holders, wait, leaves: body.keep_place == Some(false) })
+}
+
+/// The time of a `wait_ms`.
+pub(super) fn check_wait(wait_ms: Option<u64>, is_on_channel: bool) -> Result<Duration, ApiError> {
+    let wait_ms = wait_ms.unwrap_or(0);
+    if wait_ms > WAIT_MS_MAX && !is_on_channel {
         let message = format!("wait_ms must be at most {WAIT_MS_MAX}: repeat the request to wait longer");
         return Err(ApiError::bad_request(message));
     }
-
-    Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms), leaves: body.keep_place == Some(false) })
+    Ok(Duration::from_millis(wait_ms))
 }
 
 impl Call for Acquire {
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
-        self.wanted = parse(&self.key, &body)?;
+        self.wanted = parse(&self.key, &body, self.is_on_channel)?;
         facts.name = None; // the lease identifies a retry, so no idempotency key is needed
         self.until = facts.context.now + self.wanted.wait;
-        let queue = [QUEUE_PREFIX.as_bytes(), &self.key[PREFIX.len()..], b"/"].concat();
+        self.sent = facts.context.now;
+        let queue = self.queue_prefix();
         let stored = facts.machine.state().stored_from(&queue);
         let stored = stored.map(|(key, value)| (key, value.collection().is_none().then(|| value.created())));
         self.shortlist = Shortlist::of(&queue, self.claim_id(), stored);
@@ -120,13 +153,22 @@ impl Call for Acquire {
             Answer::Txn(txn) => &txn.answers[..],
             _ => &[],
         };
-        if let Some(error) = answers.iter().find_map(ActionAnswer::own_error) {
+        // A claim that takes a seat revokes the gate's lease, which may not exist. Its last action writes the seat.
+        self.has_created = answers.last() == Some(&ActionAnswer::Done);
+        if !self.has_created
+            && let Some(error) = answers.iter().find_map(ActionAnswer::own_error)
+        {
             return Err(ApiError::of_action(error).at(done.revision));
         }
 
-        // The request has given up its place in the queue, so it ends without the lock.
-        if self.is_leaving {
-            return Ok(self.respond(None));
+        match self.errand.take() {
+            Some(Errand::Renew) => return self.next(now),
+            Some(Errand::Leave) => {
+                self.claim = None;
+                return Ok(self.respond(None));
+            }
+            Some(Errand::Tidy(lock, owner)) => return Ok(self.respond(Some((lock, &owner)))),
+            None => {}
         }
         // There is no claim yet when the first transaction is answered, which renews the lease and reads the lock.
         let Some(claim) = &mut self.claim else {
@@ -142,7 +184,7 @@ impl Call for Acquire {
         let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new(), reason: None });
         if let Some(claim) = &mut self.claim
             && code == Code::Forbidden
-            && !self.is_leaving
+            && self.errand.is_none()
             && claim.receive(self.sent, self.sent, end).is_ok()
         {
             return self.next(self.sent);
@@ -150,8 +192,20 @@ impl Call for Acquire {
         Err(ApiError::of_code(code, detail))
     }
 
-    fn on_unknown(&mut self, code: Code) -> ApiError {
-        ApiError::unknown(code, "the lease may have the lock; repeat the request, or revoke the lease")
+    fn on_unknown(&mut self, code: Code) -> Result<CallStep, ApiError> {
+        Err(ApiError::unknown(code, "the lease may have the lock; repeat the request, or revoke the lease"))
+    }
+
+    fn may_last(&self) -> bool {
+        true
+    }
+
+    fn keeps_place(&self) -> bool {
+        true
+    }
+
+    fn is_woken_by(&self, change: &KeyChange) -> bool {
+        change.value.is_none()
     }
 
     fn on_wake(&mut self, removal: Option<&KeyChange>, now: Time) -> Result<CallStep, ApiError> {
@@ -165,6 +219,14 @@ impl Call for Acquire {
 }
 
 impl Acquire {
+    fn queue_prefix(&self) -> Vec<u8> {
+        [QUEUE_PREFIX.as_bytes(), &self.key[PREFIX.len()..], b"/"].concat()
+    }
+
+    fn held(&self, seat: u32, token: u64) -> HeldLock {
+        HeldLock { key: self.key.clone(), holders: self.wanted.holders, seat, token }
+    }
+
     fn claim_id(&self) -> u64 {
         hash(&[&self.wanted.lease]) as u64
     }
@@ -182,11 +244,12 @@ impl Acquire {
             return Err(ApiError::bad_request(message));
         }
 
-        let Wanted { lease, holder, .. } = &self.wanted;
-        let claim = Claim::new(self.key.clone(), holder, self.claim_id(), self.ttl);
+        self.renew_at = self.sent + self.ttl / 3;
+        let Wanted { lease, holder, holders, .. } = &self.wanted;
+        let claim = Claim::with_holders(self.key.clone(), *holders, holder, self.claim_id(), self.ttl);
         match lock {
-            ActionAnswer::Found { value, .. } if claim.is_own(&value.value) => {
-                Ok(self.respond(Some((value.created, &value.value))))
+            ActionAnswer::Found { value, .. } if *holders == 1 && claim.is_own(&value.value) => {
+                Ok(self.respond(Some((self.held(1, value.created), &value.value))))
             }
             _ => {
                 self.claim = Some(claim.queued().with_lease(lease).with_shortlist(self.shortlist.take()));
@@ -201,35 +264,51 @@ impl Acquire {
         let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
         self.sent = now;
 
+        let has_place = claim.ticket().is_some();
         Ok(match claim.next(now) {
-            Step::Done(hold) => self.respond(Some((hold.token(), hold.value()))),
+            // The transaction that takes a seat also leaves the queue. One that only finds the seat does not.
+            Step::Done(hold) if self.wanted.holders > 1 && has_place && !self.has_created => {
+                self.errand = Some(Errand::Tidy(self.held(hold.seat(), hold.token()), hold.value().clone()));
+                CallStep::txn(Txn::of(Action::del(lease::id(self.queue_prefix(), self.claim_id()))))
+            }
+            Step::Done(hold) => self.respond(Some((self.held(hold.seat(), hold.token()), hold.value()))),
             Step::Run(_) if now > self.until + WORK_TIME_MAX => {
                 return Err(ApiError::of_code(Code::Busy, "the queue of the lock could not be read in time".into()));
             }
-            Step::Run(op) => CallStep::Ask(op),
             Step::Wait { .. } if now >= self.until => {
                 let leave = if self.wanted.leaves { claim.leave() } else { None };
-                self.is_leaving = leave.is_some();
+                self.errand = leave.as_ref().map(|_| Errand::Leave);
                 leave.map_or_else(|| self.respond(None), CallStep::Ask)
             }
-            Step::Wait { after, until } => CallStep::AwaitRemoval {
-                key: claim.watched().clone(),
+            _ if !has_place && now >= self.renew_at => {
+                self.errand = Some(Errand::Renew);
+                self.renew_at = now + self.ttl / 3;
+                CallStep::txn(Txn::of(Action::keep_alive(self.wanted.lease.clone())))
+            }
+            Step::Run(op) => CallStep::Ask(op),
+            Step::Wait { after, until } => CallStep::AwaitChange {
+                range: claim.watched_range(),
                 after: after.unwrap_or(self.revision),
-                until: until.min(self.until),
+                until: if has_place {
+                    until.min(self.until)
+                } else {
+                    until.min(self.until).min(self.renew_at)
+                },
             },
         })
     }
 
-    /// `held`: the token, and the value of the lock's key.
-    fn respond(&self, held: Option<(u64, &Bytes)>) -> CallStep {
+    /// `held`: the lock, and the value of the holder's key.
+    fn respond(&self, held: Option<(HeldLock, &Bytes)>) -> CallStep {
         CallStep::Respond(Response::json(|object| {
             object.value("held", &held.is_some());
-            if let Some((token, owner)) = held {
-                object.value("token", &token);
+            if let Some((lock, owner)) = held {
+                object.value("token", &lock.token);
                 object.value("owner", &String::from_utf8_lossy(owner));
-            } else if !self.is_leaving
-                && let Some(joined) = self.claim.as_ref().and_then(Claim::ticket)
-            {
+                object.bytes("key", &lock.own_key());
+                object.value("seat", &lock.seat);
+                object.value("hold", &Hold { lease: self.wanted.lease.clone(), lock: Some(lock) }.encode());
+            } else if let Some(joined) = self.claim.as_ref().and_then(Claim::ticket) {
                 object.value("joined", &joined);
             }
             object.value("ttl_ms", &self.ttl.as_millis());

@@ -1,13 +1,14 @@
 //! The JSON API over HTTP. `docs/http.md` describes it for users, and `openapi.json` for tools.
 //!
-//! A connection carries one request after another, and each names its own user. A request becomes a [`Call`], whose
-//! operations run through the connection's local client. A watch keeps its connection until one of them ends.
+//! A connection carries one request after another, and each names its own user. A request becomes a call, which
+//! the connection's `exchange` runs. A watch keeps its connection until one of them ends. An upgrade turns the connection into
+//! a `channel`, which runs many calls at once.
 //!
 //! * `request`, `body`: from bytes to a request. `routes`, `arguments`: from a request to a call.
-//! * `keys`, `list`, `elements`, `removal`, `txn`, `leases`, `locks`, `members`, `sizes`, `watch`: the calls.
+//! * `keys`, `list`, `elements`, `removal`, `txn`, `leases`, `locks`, `holds`, `members`, `sizes`, `watch`: the calls.
 //! * `idempotency`, `ticket`: writes that run once, however often they are sent.
 //! * `search`: which keys a list with `contains` shows.
-//! * `response`, `json`: the bytes of responses and errors.
+//! * `response`, `json`, `lean`, `outlet`: the bytes of responses and errors. `stream`, `server_events`: those of watches.
 //!
 //! The [rules for browsers](super::http::request) apply. In addition, a foreign page can send only GET and a POST of a form
 //! without asking first. GET changes nothing, and every POST must be JSON (`api-post-is-json`). No value is served as HTML.
@@ -16,20 +17,27 @@ mod arguments;
 mod at;
 mod body;
 mod call;
+mod channel;
 mod elements;
+mod exchange;
+mod holds;
 mod idempotency;
 mod json;
 mod keys;
+mod lean;
 mod leases;
 mod list;
 mod locks;
 mod members;
+mod outlet;
 mod removal;
 mod request;
 mod response;
 mod routes;
 mod search;
+mod server_events;
 mod sizes;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod ticket;
@@ -42,105 +50,76 @@ pub use routes::check_request;
 pub use ticket::FIRST_TICKET_NUMBER;
 
 use super::http::request::Hosts;
-use super::http::{HttpSession, known_hosts, user_header};
+use super::http::{HttpSession, known_hosts};
 use super::wrong_port::dismiss_redis_client;
 use crate::access::policy::NOT_CAUGHT_UP;
 use crate::access::{Access, Identity, Right};
-use crate::audit;
 use crate::budget::Pressure;
-use crate::client::{Client, Limits, State};
-use crate::context::{Context, Cost};
+use crate::client::{Client, Limits};
+use crate::context::Context;
 use crate::host::Node;
-use crate::kept_replies::Occasion;
-use crate::limits::{
-    API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_OUTPUT_LOW_BYTES, HTTP_TIMEOUT, SMALL_ANSWER_BYTES,
-};
-use crate::local_client::{ClusterView, LocalClient, LocalStep, Task};
+use crate::limits::{API_IDLE_TIMEOUT, CLIENT_ANSWERS_CROWDED_BYTES, HTTP_TIMEOUT};
+use crate::local_client::ClusterView;
 use crate::port::Port;
-use crate::reply_size::expected_bytes;
 use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use bytes::{Buf, Bytes};
-use call::{Call, CallStep, Facts};
-use idempotency::Idempotency;
+use channel::ChannelSession;
+use exchange::{Beginning, Exchange};
+use outlet::Outlet;
 use request::Head;
 use response::{ApiError, Delivery, Response};
 use routes::Received;
-use std::time::Duration;
 use synod_client::ClusterId;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChange, Range, RangeContent};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request, RequestOp, Served};
-use watch::Stream;
+use synod_proto::wire::{Code, Outcome, Reply};
 
-/// The request id of a connection's watch. The local client counts from 1.
-const WATCH_ID: u64 = 1 << 52;
-/// The request id of the watch for a call that waits. It differs from [`WATCH_ID`], so that its late replies cannot
-/// reach the watch of a later request.
-const WAIT_ID: u64 = WATCH_ID + 1;
-/// The id of the request that ends the watch of a waiting call. Its reply is ignored.
-const UNWATCH_ID: u64 = WATCH_ID + 2;
+/// The port through which a connection has reached the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::enum_variant_names, reason = "these are the names of the ports")]
+pub(crate) enum Entrance {
+    ApiPort,
+    /// It takes one request on each connection, and no channel.
+    DebugPort,
+    /// It takes only the request for a channel. No browser can send that, so any host name will do.
+    MainPort,
+}
 
 /// One connection.
 #[derive(Debug)]
 struct ApiSession {
-    /// Whether the connection came through the debug port, which takes one HTTP request on each.
-    is_on_debug_port: bool,
+    entrance: Entrance,
     /// Whether the connection exceeds `--max-connections`, and so gets only an error.
     is_surplus: bool,
     /// The host names of this node, from the first request on.
     hosts: Option<Hosts>,
-    local_client: LocalClient,
-    phase: Phase,
+    exchange: Exchange,
+    /// The accepted head that the input begins with, while its body is incomplete.
+    receiving: Option<Received>,
     /// How the response to the current request is sent.
     delivery: Delivery,
-    /// The end of the wait for the next request, for the first reply to a watch, or of a call.
-    until: Time,
-    /// How long the current request has waited to be read.
-    waited: Duration,
-    /// Memory that each attempt of the current operation reserves for its reply.
-    reply_bytes: usize,
+    /// The end of the wait for the next request.
+    idle_until: Time,
 }
 
-#[derive(Debug)]
-enum Phase {
-    /// The input holds no complete head.
-    Idle,
-    /// The input begins with an accepted head, and its body is incomplete.
-    Receiving(Received),
-    /// An operation of a call is under way.
-    Running(Running),
-    /// A call waits for the removal of a key.
-    Waiting(Running),
-    Watching(Stream),
-}
-
-#[derive(Debug)]
-struct Running {
-    call: Box<dyn Call>,
-    /// From the request's `Idempotency-Key`.
-    name: Option<Idempotency>,
-    is_write: bool,
-}
-
-impl Running {
-    fn refusal(&self, code: Code, cause: Option<RefusalCause>, detail: &str) -> Option<ApiError> {
-        self.name?.refusal(code, cause, detail)
-    }
+/// What an accepted head asks for.
+enum Accepted {
+    Call(Received),
+    Channel { head_bytes: usize, cluster: ClusterId },
 }
 
 impl ProtocolSession for ApiSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
-        match std::mem::replace(&mut self.phase, Phase::Idle) {
-            Phase::Idle => self.read_head(context, node),
-            Phase::Receiving(received) => self.read_body(context, node, received),
-            // While a request is open, the socket is read only for a watch or a wait, to notice when the client leaves.
-            phase @ (Phase::Running(_) | Phase::Waiting(_) | Phase::Watching(_)) => {
-                self.phase = phase;
-                context.client.buffers.discard_input();
-                Step::NeedsInput
-            }
+        // While a request is open, the socket is read only for a watch or a wait, to notice when the client leaves.
+        if !self.exchange.is_idle() {
+            context.client.buffers.discard_input();
+            return Step::NeedsInput;
+        }
+
+        match self.receiving.take() {
+            Some(received) => self.read_body(context, node, received),
+            None => self.read_head(context, node),
         }
     }
 
@@ -149,24 +128,30 @@ impl ProtocolSession for ApiSession {
     }
 
     fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
-        match (&self.phase, pressure) {
-            (Phase::Watching(_), _) => false,
-            (Phase::Waiting(_), _) => !client.buffers.input.is_empty(), // that is the next request
-            (Phase::Running(_), _) | (_, Pressure::Full) => true,
-            (_, Pressure::High) => client.unsent_bytes() > CLIENT_ANSWERS_CROWDED_BYTES,
-            (_, Pressure::Low) => client.is_output_high(),
+        if self.exchange.is_watching() {
+            return false;
         }
+        if self.exchange.is_waiting() {
+            return !client.buffers.input.is_empty(); // that is the next request
+        }
+
+        self.exchange.is_running()
+            || match pressure {
+                Pressure::Full => true,
+                Pressure::High => client.unsent_bytes() > CLIENT_ANSWERS_CROWDED_BYTES,
+                Pressure::Low => client.is_output_high(),
+            }
     }
 
     fn is_waiting(&self, _: &Client) -> bool {
-        matches!(self.phase, Phase::Running(_))
+        self.exchange.is_running()
     }
 
     fn refusal(&self, code: ErrorCode, detail: &str) -> Bytes {
         let error = match code {
             // Send no error, because it would end up after, or inside, a response that the client has not read.
             ErrorCode::SlowReader => return Bytes::new(),
-            _ if !matches!(self.phase, Phase::Idle | Phase::Receiving(_)) => return Bytes::new(),
+            _ if !self.exchange.is_idle() => return Bytes::new(),
             ErrorCode::TooSlow => ApiError::too_slow(),
             _ => ApiError::bad_request(detail),
         };
@@ -174,85 +159,51 @@ impl ProtocolSession for ApiSession {
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let is_final = match (&self.phase, &reply.outcome) {
-            (Phase::Running(running), Outcome::NotDone { code, cause, detail, .. }) => {
-                running.refusal(*code, *cause, detail).is_some()
-            }
-            _ => false,
-        };
-        let next = match self.local_client.on_reply(context.clocks(), request, reply) {
-            LocalStep::Wait if is_final => self.local_client.accept_refusal(),
-            next => next,
-        };
-        self.follow(context, next);
+        self.idle_until = context.now + API_IDLE_TIMEOUT;
+        self.exchange.on_reply(context, request, reply);
     }
 
     fn on_reply_dropped(&mut self, bytes: usize) {
-        self.reply_bytes = bytes;
+        self.exchange.on_reply_dropped(bytes);
     }
 
     fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        match (&mut self.phase, request, reply.outcome) {
-            (Phase::Watching(stream), WATCH_ID, outcome) => stream.on_reply(context, outcome),
-            (Phase::Waiting(_), WAIT_ID, Outcome::Done(Served::Changes(report))) => {
-                if let Some(removal) = report.changes.iter().find(|change| change.value.is_none()) {
-                    self.wake(context, Ok(Some(removal)));
-                }
-            }
-            (Phase::Waiting(_), WAIT_ID, Outcome::NotDone { code, detail, .. }) => {
-                self.wake(context, Err(ApiError::of_code(code, detail)));
-            }
-            (Phase::Waiting(_), WAIT_ID, _) => self.wake(context, Ok(None)), // the history was compacted
-            _ => {}
-        }
+        self.idle_until = context.now + API_IDLE_TIMEOUT;
+        self.exchange.on_changes(context, request, reply);
     }
 
     fn on_written(&mut self, context: &mut Context<'_>) {
-        self.read_values(context);
+        self.exchange.read_values(context);
     }
 
     fn deadline(&self) -> Option<Time> {
-        match &self.phase {
-            Phase::Idle | Phase::Waiting(_) => Some(self.until),
-            Phase::Receiving(_) => None, // the deadline of an unfinished request applies
-            Phase::Running(_) => self.local_client.deadline(),
-            Phase::Watching(_) if self.local_client.is_busy() => self.local_client.deadline(),
-            Phase::Watching(stream) => (!stream.has_begun()).then_some(self.until),
+        if !self.exchange.is_idle() {
+            self.exchange.deadline()
+        } else if self.receiving.is_some() {
+            None // the deadline of an unfinished request applies
+        } else {
+            Some(self.idle_until)
         }
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
-        // The request may have waited for this node to get its cluster.
-        self.delivery.cluster = cluster_of(node);
+        if !self.exchange.is_idle() {
+            self.idle_until = context.now + API_IDLE_TIMEOUT;
+            return self.exchange.on_deadline(context, node, cluster_of(node));
+        }
 
-        match &mut self.phase {
-            Phase::Running(_) => {
-                self.local_client.set_cluster(ClusterView::of(node.machine, context.now));
-                let next = self.local_client.on_deadline(context.clocks());
-                self.follow(context, next);
-            }
-            Phase::Waiting(_) => self.wake(context, Ok(None)),
-            Phase::Watching(stream) if self.local_client.is_busy() => {
-                stream.delivery.cluster = self.delivery.cluster;
-                let next = self.local_client.on_deadline(context.clocks());
-                self.follow(context, next);
-            }
-            Phase::Watching(stream) => stream.end(context, ApiError::of_code(Code::Busy, String::new())),
-            Phase::Idle | Phase::Receiving(_) => {
-                let buffers = &context.client.buffers;
-                let is_silent = !buffers.is_suspended() && buffers.input.is_empty() && buffers.is_flushed();
-                if is_silent {
-                    context.close();
-                } else {
-                    // The client waits for memory, or a request or response is on its way, with a deadline of its own.
-                    self.until = context.now + HTTP_TIMEOUT;
-                }
-            }
+        let buffers = &context.client.buffers;
+        let is_silent = !buffers.is_suspended() && buffers.input.is_empty() && buffers.is_flushed();
+        if is_silent {
+            context.close();
+        } else {
+            // The client waits for memory, or a request or response is on its way, with a deadline of its own.
+            self.idle_until = context.now + HTTP_TIMEOUT;
         }
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
-        context.release(self.local_client.release(Occasion::ShortConnectionCloses));
+        self.exchange.close(context);
     }
 
     fn limits(&self) -> Limits {
@@ -264,10 +215,10 @@ impl ProtocolSession for ApiSession {
 ///
 /// A connection beyond the limit is read too, because the form of its refusal depends on the request. It counts among
 /// the few connections of [`Port::Http`], where a new one closes the oldest.
-pub(super) fn open(
+pub(crate) fn open(
     shared: &mut Shared,
     client: &mut Client,
-    is_on_debug_port: bool,
+    entrance: Entrance,
     now: Time,
 ) -> (Port, Box<dyn ProtocolSession>) {
     let is_surplus = shared.connections(Port::Api).len() >= shared.config.max_connections;
@@ -277,15 +228,13 @@ pub(super) fn open(
 
     client.buffers.keep_input();
     let session = ApiSession {
-        is_on_debug_port,
+        entrance,
         is_surplus,
-        hosts: None,
-        local_client: LocalClient::default(),
-        phase: Phase::Idle,
+        hosts: (entrance == Entrance::MainPort).then(Hosts::all),
+        exchange: Exchange::new(Outlet::Http { delivery: Delivery::LAST, is_on_debug_port: false }),
+        receiving: None,
         delivery: Delivery::LAST,
-        waited: Duration::ZERO,
-        reply_bytes: 0,
-        until: now + if is_surplus { HTTP_TIMEOUT } else { API_IDLE_TIMEOUT },
+        idle_until: now + if is_surplus { HTTP_TIMEOUT } else { API_IDLE_TIMEOUT },
     };
     (if is_surplus { Port::Http } else { Port::Api }, Box::new(session))
 }
@@ -343,7 +292,8 @@ impl ApiSession {
 
         match accepted {
             Ok(None) => self.await_rest(context, 0),
-            Ok(Some(received)) => self.read_body(context, node, received),
+            Ok(Some(Accepted::Call(received))) => self.read_body(context, node, received),
+            Ok(Some(Accepted::Channel { head_bytes, cluster })) => self.upgrade(context, node, head_bytes, cluster),
             Err((error, head_bytes)) => {
                 context.client.buffers.input.advance(head_bytes);
                 context.client.buffers.frame_taken();
@@ -363,9 +313,9 @@ impl ApiSession {
         node: &Node<'_>,
         head: &Head<'_>,
         input_bytes: usize,
-    ) -> Result<Received, (ApiError, usize)> {
+    ) -> Result<Accepted, (ApiError, usize)> {
         self.delivery = head.delivery;
-        self.delivery.is_last |= self.is_on_debug_port;
+        self.delivery.is_last |= self.entrance != Entrance::ApiPort;
         self.delivery.cluster = cluster_of(node);
         if self.is_surplus {
             self.delivery.is_last = true;
@@ -375,7 +325,10 @@ impl ApiSession {
         let accepted = head
             .check_cluster(self.delivery.cluster)
             .and_then(|()| self.authenticate(context, head, input_bytes))
-            .and_then(|()| routes::resolve(head));
+            .and_then(|()| match head.path {
+                "/v1/channel" => self.check_upgrade(context, head),
+                _ => routes::resolve(head).map(Accepted::Call),
+            });
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
             Ok(_) => {}
@@ -385,12 +338,43 @@ impl ApiSession {
         accepted.map_err(|error| (error, head.bytes))
     }
 
+    fn check_upgrade(&self, context: &Context<'_>, head: &Head<'_>) -> Result<Accepted, ApiError> {
+        if self.entrance == Entrance::DebugPort {
+            return Err(ApiError::bad_request("the debug port has no channels: use the main port or the API port"));
+        }
+        if !head.is_upgrade() {
+            return Err(ApiError::upgrade_required());
+        }
+        if context.shared.is_ending {
+            return Err(ApiError::of_code(Code::ShuttingDown, String::new()));
+        }
+
+        let cluster = self.delivery.cluster.ok_or_else(|| ApiError::of_code(Code::NotFounded, String::new()))?;
+        Ok(Accepted::Channel { head_bytes: head.bytes, cluster })
+    }
+
+    /// Turns the connection into a channel, which keeps the user of this request.
+    fn upgrade(&mut self, context: &mut Context<'_>, node: &Node<'_>, head_bytes: usize, cluster: ClusterId) -> Step {
+        context.client.buffers.input.advance(head_bytes);
+        context.client.buffers.frame_taken();
+        self.exchange.close(context);
+
+        let log_time = node.machine.log_time(context.now).0;
+        let is_leader = node.machine.consensus().leader_hint().is_some_and(|(id, _)| id == context.shared.config.node);
+        let response = format!(
+            "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: synod\r\nSynod-Cluster: {cluster}\r\n\
+             Synod-Log-Time: {log_time}\r\nSynod-Leader: {is_leader}\r\n\r\n"
+        );
+        context.client.buffers.output.push_copy(response.as_bytes());
+        Step::Become(Port::Api, Box::new(ChannelSession::new(context.now)))
+    }
+
     /// Finds the user of a request. A proxy may send the requests of several users on one connection.
     fn authenticate(&mut self, context: &mut Context<'_>, head: &Head<'_>, input_bytes: usize) -> Result<(), ApiError> {
         // Check that the channel is secure enough. The debug port is exempt if there are users, because on loopback it
         // takes a secret without TLS. Without users, only a certificate protects the data, so the check applies there
         // too.
-        if (!self.is_on_debug_port || context.shared.access.is_open())
+        if (self.entrance != Entrance::DebugPort || context.shared.access.is_open())
             && let Err(why) = context.check_channel()
         {
             self.delivery.is_last = true;
@@ -453,7 +437,7 @@ impl ApiSession {
             }
             Ok(None) => {
                 let missing = received.body.missing(buffers.input.len() - received.head_bytes);
-                self.phase = Phase::Receiving(received);
+                self.receiving = Some(received);
                 return self.await_rest(context, missing);
             }
             Err(error) => {
@@ -475,9 +459,7 @@ impl ApiSession {
 
     /// Begins the call of a complete request.
     fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, received: Received, body: Bytes) {
-        let Received { mut call, name, .. } = received;
-        self.waited = context.client.waited(context.service_time());
-
+        let Received { call, name, .. } = received;
         let user_name = context.user().map_or("", |user| &user.name);
         let cluster = ClusterView::of(node.machine, context.now);
         let name = match name.map(|name| name.finish(user_name, &body, &cluster)).transpose() {
@@ -485,174 +467,16 @@ impl ApiSession {
             Err(error) => return self.respond(context, error.into()),
         };
 
-        let facts = &mut Facts {
-            version: node.machine.upgrade_view().cluster_version(),
-            name,
-            cluster,
-            machine: node.machine,
-            context,
-        };
-        let progress = call.begin(body, facts);
-        // The call may have dropped the name, as a request for a lock does.
-        let name = facts.name;
-
-        self.local_client.set_cluster(cluster);
-        self.reply_bytes = match &progress {
-            Ok(CallStep::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
-            _ => 0,
-        };
-
-        let running = Running { call, name, is_write: false };
-        self.advance(context, running, progress);
+        self.idle_until = context.now + API_IDLE_TIMEOUT;
+        self.exchange.begin(context, node, Beginning { call, body, name, cluster, outlet: self.outlet(), id_base: 0 });
     }
 
-    /// Does what a call asks for.
-    fn advance(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<CallStep, ApiError>) {
-        match progress {
-            Ok(CallStep::Ask(op)) => {
-                audit::deletion(context, &op);
-                running.is_write = op.has_effect();
-                let limit = running.name.map_or(Duration::MAX, |_| idempotency::TIMEOUT_MAX);
-                self.phase = Phase::Running(running);
-                self.run(context, op, limit);
-            }
-            Ok(CallStep::AwaitRemoval { key, after, until }) => {
-                self.phase = Phase::Waiting(running);
-                self.until = until;
-                self.waited = Duration::ZERO;
-                let range = Range { content: RangeContent::Keys, ..Range::of_key(key) };
-                context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
-            }
-            Ok(CallStep::Watch { range, after }) => {
-                self.phase = Phase::Watching(Stream::new(range, after, self.delivery));
-                self.until = context.now + context.shared.config.request_timeout;
-                self.continue_stream(context);
-            }
-            // JSON escaping may have made the response larger than the memory that was reserved. Only a read is refused
-            // for that, because a write must get its answer.
-            Ok(CallStep::Respond(response))
-                if !running.is_write
-                    && response.body_bytes() > SMALL_ANSWER_BYTES
-                    && context.shared.budget.pressure() == Pressure::Full =>
-            {
-                self.respond(context, ApiError::of_code(Code::Busy, String::new()).into());
-            }
-            Ok(CallStep::Respond(response)) => self.respond(context, response),
-            Err(error) => self.respond(context, error.into()),
-        }
+    fn outlet(&self) -> Outlet {
+        Outlet::Http { delivery: self.delivery, is_on_debug_port: self.entrance == Entrance::DebugPort }
     }
 
-    /// Begins an operation, which ends within `limit` and within `--request-timeout`.
-    fn run(&mut self, context: &mut Context<'_>, op: RequestOp, limit: Duration) {
-        let timeout = match context.time_left(&op, context.shared.config.request_timeout.min(limit), &mut self.waited) {
-            Ok(timeout) => timeout,
-            Err(refusal) => return self.on_outcome(context, refusal),
-        };
-        let next =
-            (self.local_client).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
-        if matches!(&self.phase, Phase::Running(running) if running.name.is_some()) {
-            self.local_client.mark_as_named(context.now + idempotency::PAUSED_TIMEOUT_MAX);
-        }
-        self.follow(context, next);
-    }
-
-    /// Does what the local client asks for.
-    fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) {
-        match (next, &mut self.phase) {
-            (LocalStep::Ask(id, mut request), Phase::Running(running)) => {
-                if let Some(name) = running.name
-                    && running.is_write
-                {
-                    name.apply(&mut request);
-                }
-                self.admit(context, id, request);
-            }
-            (LocalStep::End(outcome), Phase::Running(_)) => {
-                context.release(self.local_client.release(Occasion::Answered));
-                self.on_outcome(context, outcome);
-            }
-            (LocalStep::Ask(id, request), Phase::Watching(_)) => self.admit(context, id, request),
-            (LocalStep::End(outcome), Phase::Watching(stream)) => {
-                stream.on_reply(context, outcome);
-                self.continue_stream(context);
-            }
-            _ => {}
-        }
-    }
-
-    /// The key browser refreshes its lists every few seconds. In a trace, those reads would displace the requests of users.
-    fn admit(&self, context: &mut Context<'_>, id: u64, request: Request) {
-        let is_refresh = self.is_on_debug_port && (!request.op.has_effect() || request.op.read_only_txn().is_some());
-        context.admit(id, request, Cost::reserving(self.reply_bytes));
-        if is_refresh {
-            let id = context.request_id(id);
-            context.shared.monitor.event_log.recorder.omit(id);
-        }
-    }
-
-    fn on_outcome(&mut self, context: &mut Context<'_>, outcome: Outcome) {
-        let Phase::Running(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
-            return;
-        };
-
-        let progress = match outcome {
-            Outcome::Done(served) => running.call.on_served(served, context.now),
-            Outcome::NotDone { code, cause, detail, .. } => match running.refusal(code, cause, &detail) {
-                Some(error) => Err(error),
-                None => running.call.on_refused(code, detail),
-            },
-            Outcome::Unknown { code } => Err(running.call.on_unknown(code)),
-        };
-        self.resume(context, running, progress);
-    }
-
-    /// Ends the wait of a call: by a removal, by its time, or because its watch has ended.
-    fn wake(&mut self, context: &mut Context<'_>, removal: Result<Option<&KeyChange>, ApiError>) {
-        let Phase::Waiting(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
-            return;
-        };
-        context.admit(UNWATCH_ID, Request::without_session(RequestOp::Unwatch { request_id: WAIT_ID }), Cost::SMALL);
-        let progress = removal.and_then(|removal| running.call.on_wake(removal, context.now));
-        self.resume(context, running, progress);
-    }
-
-    fn resume(&mut self, context: &mut Context<'_>, running: Running, progress: Result<CallStep, ApiError>) {
-        if let Ok(CallStep::Ask(op)) = &progress {
-            self.reply_bytes = expected_bytes(op, None);
-        }
-        self.advance(context, running, progress);
-    }
-
-    /// Reads the stream's next values, or else begins its watch.
-    fn continue_stream(&mut self, context: &mut Context<'_>) {
-        match &self.phase {
-            Phase::Watching(stream) if stream.next_read().is_none() && context.client.state == State::Open => {
-                context.admit(WATCH_ID, Request::without_session(stream.watch()), Cost::SMALL);
-            }
-            _ => self.read_values(context),
-        }
-    }
-
-    /// A page is read only when the client has taken the last one, so a stream holds about one page.
-    fn read_values(&mut self, context: &mut Context<'_>) {
-        if let Phase::Watching(stream) = &self.phase
-            && context.client.state == State::Open
-            && !self.local_client.is_busy()
-            && (!stream.has_begun() || context.client.unsent_bytes() <= CLIENT_OUTPUT_LOW_BYTES)
-            && let Some(op) = stream.next_read()
-        {
-            self.reply_bytes = expected_bytes(&op, None);
-            self.run(context, op, Duration::MAX);
-        }
-    }
-
-    fn respond(&mut self, context: &mut Context<'_>, mut response: Response) {
-        if self.is_on_debug_port {
-            response = response.and_header(&user_header(context));
-        }
-        self.delivery.is_last |= context.shared.is_ending;
-        self.phase = Phase::Idle;
-        self.until = context.now + API_IDLE_TIMEOUT;
-        response.send(context, self.delivery);
+    fn respond(&mut self, context: &mut Context<'_>, response: Response) {
+        self.idle_until = context.now + API_IDLE_TIMEOUT;
+        self.outlet().respond(context, response);
     }
 }

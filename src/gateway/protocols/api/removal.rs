@@ -2,7 +2,6 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
-use super::idempotency::Idempotency;
 use super::response::{ApiError, Response};
 use super::ticket::Ticket;
 use crate::access::Right;
@@ -17,6 +16,7 @@ use synod_proto::wire::{Code, Served};
 struct DeletePrefix {
     prefix: Bytes,
     removal: Removal,
+    is_named: bool,
     /// The ticket for the client's next write. `None`: the request has no idempotency key.
     ticket: Option<Ticket>,
     /// No operation begins after this time.
@@ -31,7 +31,7 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
     }
 
     let removal = Removal::new(Range::of_prefix(prefix.clone()));
-    Ok(Box::new(DeletePrefix { prefix, removal, ticket: None, until: Time::ZERO }))
+    Ok(Box::new(DeletePrefix { prefix, removal, is_named: false, ticket: None, until: Time::ZERO }))
 }
 
 impl DeletePrefix {
@@ -48,10 +48,8 @@ impl Call for DeletePrefix {
             return Err(ApiError::of_code(denied.code, denied.reason));
         }
 
-        self.ticket = facts.name.map(|name| match name {
-            Idempotency::Ticket(write) => Ticket::after(write, &facts.cluster),
-            Idempotency::Key { .. } => Ticket::first(facts.context.shared.random_id(), &facts.cluster),
-        });
+        self.is_named = facts.name.is_some();
+        self.ticket = Ticket::next(facts);
         self.until = facts.context.now + WORK_TIME_MAX;
         self.ask()
     }
@@ -64,7 +62,7 @@ impl Call for DeletePrefix {
         self.removal.receive(served).map_err(|_| ApiError::unexpected())?;
 
         match self.removal.next_op() {
-            Some(_) if now >= self.until => Err(self.on_unknown(Code::DeadlinePassed)),
+            Some(_) if now >= self.until => self.on_unknown(Code::DeadlinePassed),
             Some(op) => Ok(CallStep::Ask(op)),
             None => {
                 let response = Response::json(|object| {
@@ -77,22 +75,22 @@ impl Call for DeletePrefix {
     }
 
     fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
-        // An idempotency key names one write, and version 8 takes several.
-        if self.ticket.is_none() && self.removal.on_refused(code) {
+        // A name is that of one write, and version 8 takes several.
+        if !self.is_named && self.removal.on_refused(code) {
             return self.ask();
         }
         if self.removal.removed() > 0 {
-            return Err(self.on_unknown(code));
+            return self.on_unknown(code);
         }
         Err(ApiError::of_code(code, detail))
     }
 
-    fn on_unknown(&mut self, code: Code) -> ApiError {
-        match self.removal.removed() {
+    fn on_unknown(&mut self, code: Code) -> Result<CallStep, ApiError> {
+        Err(match self.removal.removed() {
             0 => ApiError::of_code(code, String::new()),
             count => {
                 ApiError::unknown(code, &format!("at least {count} keys are deleted; repeat the request for the rest"))
             }
-        }
+        })
     }
 }

@@ -40,6 +40,7 @@ pub(super) struct Headers<'a> {
     upload_complete: Option<&'a str>,
     cluster: Option<&'a str>,
     wants_close: bool,
+    wants_channel: bool,
     accepts_events: bool,
     pub(super) content_type: Option<&'a str>,
     pub(super) content_encoding: Option<&'a str>,
@@ -104,6 +105,11 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
 }
 
 impl<'a> Headers<'a> {
+    /// What the flags of a call on a channel stand for.
+    pub(super) fn of_call(reports_emptied: bool) -> Headers<'a> {
+        Headers { emptied: reports_emptied.then_some("true"), ..Headers::default() }
+    }
+
     /// Picks out the headers that the API knows. Only those that are lists may be repeated.
     fn of(received: &[Header<'a>]) -> Result<Headers<'a>, ApiError> {
         let mut headers = Headers::default();
@@ -138,6 +144,10 @@ impl<'a> Headers<'a> {
                 () if is("connection") => {
                     let mut options = value.split(|byte| *byte == b',');
                     headers.wants_close |= options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));
+                    continue;
+                }
+                () if is("upgrade") => {
+                    headers.wants_channel |= value.trim_ascii().eq_ignore_ascii_case(b"synod");
                     continue;
                 }
                 () if is("accept") => {
@@ -196,6 +206,11 @@ impl Head<'_> {
         };
         self.headers.content_range.is_some_and(|range| !is_whole(range))
             || self.headers.upload_complete.is_some_and(|complete| complete != "?1")
+    }
+
+    /// Whether the request is a valid upgrade to a channel.
+    pub(super) fn is_upgrade(&self) -> bool {
+        self.method == "GET" && self.delivery.is_http_1_1 && self.headers.wants_channel && !self.has_body()
     }
 
     /// Whether it is a health check, which load balancers send to the port that they forward to.

@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::limits::FRAME_TIMEOUT;
 use crate::protocols::http::head::{HEAD_BYTES_MAX, HEADERS_MAX, NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
+use std::time::Duration;
 use synod_client::{Cause, ClusterId};
 use synod_proto::kv::{ActionError, FailedWrite};
 use synod_proto::wire::Code;
@@ -123,6 +124,11 @@ impl Response {
 
     pub(super) fn body_bytes(&self) -> usize {
         self.body.len()
+    }
+
+    /// The parts that a channel carries.
+    pub(super) fn into_status_and_body(self) -> (u16, Bytes) {
+        (self.status[..3].parse().expect("a status begins with three digits"), self.body)
     }
 
     /// Queues the response, and ends the session if it is the last.
@@ -343,7 +349,7 @@ impl ApiError {
     }
 
     pub(super) fn precondition_failed() -> ApiError {
-        let message = "the key does not meet the condition in If-Match or If-None-Match";
+        let message = "the key does not meet the condition in If-Match, If-None-Match or if_version";
         ApiError::new("412 Precondition Failed", "precondition_failed", message)
     }
 
@@ -367,6 +373,29 @@ impl ApiError {
     pub(super) fn bad_ticket(why: &str) -> ApiError {
         let advice = "if no earlier attempt of this write may have run, send it again without valid_ms";
         ApiError::bad_request(format!("the Synod-Ticket {why}: {advice}"))
+    }
+
+    pub(super) fn stale_name(code: Code) -> ApiError {
+        let message = format!("the cluster does not take the name of this write ({})", code.name());
+        ApiError::new("503 Service Unavailable", "stale_name", message)
+    }
+
+    pub(super) fn never_ran() -> ApiError {
+        ApiError::new("409 Conflict", "never_ran", "the write has not run, and never will")
+    }
+
+    pub(super) fn lost() -> ApiError {
+        ApiError::new("409 Conflict", "lost", "the lock has expired or was deleted: stop the work that needs it")
+    }
+
+    pub(super) fn silent(span: Duration) -> ApiError {
+        let message = format!("the client has sent nothing for {span:?}, so the node no longer renews its lease");
+        ApiError::new("408 Request Timeout", "too_slow", message)
+    }
+
+    pub(super) fn upgrade_required() -> ApiError {
+        let message = "a channel needs HTTP/1.1 and the header Upgrade: synod, which a proxy must pass on";
+        ApiError::new("426 Upgrade Required", "upgrade_required", message)
     }
 
     pub(super) fn head_too_large() -> ApiError {

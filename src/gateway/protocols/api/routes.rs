@@ -1,17 +1,18 @@
 //! The table of all requests. A test compares it with `openapi.json`.
 
 use super::arguments::{Arguments, shown};
-use super::body::Body;
+use super::body::{Body, Framing};
 use super::call::{Call, CallStep, Facts};
 use super::idempotency::PartialName;
-use super::request::{self, Head};
+use super::request::{self, Head, Headers};
 use super::response::{ApiError, Response};
-use super::{elements, keys, leases, list, locks, members, removal, sizes, txn, watch};
+use super::{elements, holds, keys, leases, list, locks, members, removal, sizes, txn, watch};
 use crate::access::Grant;
 use crate::protocols::http::request::Hosts;
 use bytes::{Bytes, BytesMut};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::TXN_BYTES_MAX;
+use synod_proto::wire::channel;
 
 pub(super) const OPENAPI: &str = include_str!("openapi.json");
 /// Maximum bytes of a JSON body: the largest transaction, with space for base64 and field names.
@@ -42,10 +43,10 @@ pub(super) enum Content {
 /// The most frequent requests come first.
 pub(super) const ROUTES: &[Route] = &[
     Route::new("GET", "/v1/keys/{key}", &["raw", "stale", "at"], keys::get).conditional(),
-    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease", "raw"], keys::put)
+    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease", "if_version", "raw"], keys::put)
         .conditional()
         .with(Content::Value),
-    Route::new("DELETE", "/v1/keys/{key}", &["raw"], keys::delete).conditional(),
+    Route::new("DELETE", "/v1/keys/{key}", &["if_version", "raw"], keys::delete).conditional(),
     Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
     Route::new("POST", "/v1/txn", &["valid_ms"], txn::txn).with(Content::Json),
     Route::new("GET", "/v1/watch", &["key", "prefix", "after", "initial", "keys_only", "prev"], watch::watch),
@@ -55,6 +56,10 @@ pub(super) const ROUTES: &[Route] = &[
     Route::new("PUT", "/v1/leases/{id}", &[], leases::keep_alive),
     Route::new("DELETE", "/v1/leases/{id}", &[], leases::revoke),
     Route::new("POST", "/v1/locks/{name}", &[], locks::lock).with(Content::Json),
+    Route::new("POST", "/v1/renewals", &[], holds::renew_all).with(Content::Json),
+    Route::new("GET", "/v1/holds/{hold}", &["wait_ms"], holds::guard),
+    Route::new("PUT", "/v1/holds/{hold}", &[], holds::renew),
+    Route::new("DELETE", "/v1/holds/{hold}", &[], holds::release),
     Route::new("DELETE", "/v1/keys", &["prefix", "all", "valid_ms"], removal::delete),
     Route::new("GET", "/v1/members", &[], members::list),
     Route::new("GET", "/v1/elements", &["key", "start", "limit", "at"], elements::elements),
@@ -81,6 +86,14 @@ impl Route {
         match self.path.split_once('{') {
             Some((fixed, _)) => path.strip_prefix(fixed),
             None => (path == self.path).then_some(""),
+        }
+    }
+
+    fn body_bytes_max(&self) -> usize {
+        match self.content {
+            Content::Nothing => 0,
+            Content::Value => VALUE_BYTES_MAX,
+            Content::Json => JSON_BYTES_MAX,
         }
     }
 
@@ -124,32 +137,51 @@ pub(super) struct Received {
 /// Finds the call that a request asks for.
 pub(super) fn resolve(head: &Head<'_>) -> Result<Received, ApiError> {
     let method = if head.method == "HEAD" { "GET" } else { head.method };
-    let mut routes = ROUTES.iter().filter(|route| route.method == method);
-    let Some((route, subject)) = routes.find_map(|route| Some((route, route.subject(head.path)?))) else {
-        return Err(no_route(head));
-    };
+    let (route, subject) = find(method, head.path)?;
     route.check_headers(head)?;
 
-    let bytes_max = match route.content {
-        Content::Nothing => 0,
-        Content::Value => VALUE_BYTES_MAX,
-        Content::Json => JSON_BYTES_MAX,
-    };
     let arguments = Arguments::new(subject, head.query, &head.headers, route.parameters)?;
     Ok(Received {
         call: (route.new)(&arguments)?,
         head_bytes: head.bytes,
-        body: Body::new(head.framing, bytes_max)?,
+        body: Body::new(head.framing, route.body_bytes_max())?,
         name: PartialName::of(head, arguments.number("valid_ms")?)?,
     })
 }
 
-fn no_route(head: &Head<'_>) -> ApiError {
-    let on_path = ROUTES.iter().filter(|route| route.subject(head.path).is_some());
+/// The same for a call on a channel.
+pub(super) fn resolve_call(call: &channel::Call) -> Result<Box<dyn Call>, ApiError> {
+    let target = str::from_utf8(&call.target).map_err(|_| ApiError::bad_request("the path is not UTF-8"))?;
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (route, subject) = find(call.method, path)?;
+    if !subject.is_empty() || !(call.subject.is_empty() || route.path.ends_with('}')) {
+        return Err(ApiError::bad_request("the subject must have what would end the path, and nothing else"));
+    }
+    if call.name.is_some() && call.method == "GET" {
+        return Err(ApiError::bad_request("only a write can have a name"));
+    }
+    Body::new(Framing::Length(call.body.len() as u64), route.body_bytes_max())?;
+
+    let headers = Headers::of_call(call.reports_emptied);
+    let mut arguments = Arguments::new("", query, &headers, route.parameters)?;
+    arguments.subject = call.subject.clone();
+    arguments.is_on_channel = true;
+    (route.new)(&arguments)
+}
+
+/// The route of a request, and the key or id in its path.
+#[inline]
+fn find<'a>(method: &str, path: &'a str) -> Result<(&'static Route, &'a str), ApiError> {
+    let mut routes = ROUTES.iter().filter(|route| route.method == method);
+    routes.find_map(|route| Some((route, route.subject(path)?))).ok_or_else(|| no_route(path))
+}
+
+fn no_route(path: &str) -> ApiError {
+    let on_path = ROUTES.iter().filter(|route| route.subject(path).is_some());
     let methods: Vec<&str> =
         on_path.map(|route| if route.method == "GET" { "GET, HEAD" } else { route.method }).collect();
     if methods.is_empty() {
-        let path = shown(head.path);
+        let path = shown(path);
         return ApiError::no_route(format!(
             "there is no {path}: keys are at /v1/keys/KEY, and /v1/openapi.json describes all paths"
         ));
@@ -179,7 +211,9 @@ pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
         if head.path == "/v1/txn" {
             txn::parse(&body)?;
         } else if let Some(name) = head.path.strip_prefix("/v1/locks/") {
-            locks::parse(&synod_client::lock::key_of(name), &body)?;
+            locks::parse(&synod_client::lock::key_of(name), &body, false)?;
+        } else if head.path == "/v1/renewals" {
+            holds::parse_renewals(&body)?;
         }
         Ok(Some(input.len() - rest.len()))
     };

@@ -23,6 +23,8 @@
 //!
 //! `docs/reference/http.md` has the rules that users see.
 
+use super::call::Facts;
+use super::idempotency::Idempotency;
 use super::response::ApiError;
 use crate::local_client::ClusterView;
 use base64::Engine;
@@ -56,6 +58,15 @@ impl Ticket {
     /// The ticket for the write that follows `write`.
     pub(super) fn after(write: WriteId, cluster: &ClusterView) -> Ticket {
         Ticket { cluster: write.cluster, client: write.client, number: write.number, issued: cluster.log_time }
+    }
+
+    /// The ticket for the response to a call. `None`: its request has no idempotency key.
+    pub(super) fn next(facts: &mut Facts<'_, '_>) -> Option<Ticket> {
+        match facts.name? {
+            Idempotency::Key { .. } => Some(Ticket::first(facts.context.shared.random_id(), &facts.cluster)),
+            Idempotency::Ticket(write) => Some(Ticket::after(write, &facts.cluster)),
+            Idempotency::Named(_) | Idempotency::Settled(_) => None,
+        }
     }
 
     pub(super) fn parse(text: &str) -> Result<Ticket, ApiError> {

@@ -227,13 +227,12 @@ impl Call for RunTxn {
         let can_fail = txn.actions().any(Action::can_fail);
         self.writes = can_fail.then(|| KeyWrites::of(&txn));
 
-        if let Some(Idempotency::Ticket(write)) = facts.name {
-            self.ticket = Some(Ticket::after(write, &facts.cluster));
-            return Ok(CallStep::Ask(RequestOp::Write(cheapest_op(txn))));
-        }
-        // A repeat under a plain key may reach a node of 0.6.0, which expects the cached answer of a transaction.
-        self.ticket = facts.name.map(|_| Ticket::first(facts.context.shared.random_id(), &facts.cluster));
-        Ok(CallStep::txn(txn))
+        self.ticket = Ticket::next(facts);
+        Ok(match facts.name {
+            // A repeat under a plain key may reach a node of 0.6.0, which expects the cached answer of a transaction.
+            None | Some(Idempotency::Key { .. }) => CallStep::txn(txn),
+            Some(_) => CallStep::Ask(RequestOp::Write(cheapest_op(txn))),
+        })
     }
 
     fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {

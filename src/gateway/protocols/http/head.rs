@@ -58,7 +58,10 @@ pub(crate) struct ResponseHead<'a> {
 /// The host names under which a node answers HTTP. IP addresses and `localhost` always count: no name server of a
 /// stranger can give them another meaning.
 #[derive(Clone, Debug, Default)]
-pub struct Hosts(BTreeSet<String>);
+pub struct Hosts {
+    names: BTreeSet<String>,
+    accepts_all: bool,
+}
 
 /// The target in a request line.
 #[derive(Clone, Copy, Debug)]
@@ -115,7 +118,7 @@ impl<'h, 'a> Head<'h, 'a> {
             !head.is_http_1_1 && origin.is_none() && matches!(target.path, "/livez" | "/readyz" | "/metrics");
         match target.authority.or(head.single("host")?) {
             None if !is_probe => Err(HeadError::HostMissing),
-            Some(host) if !hosts.contain(host) => Err(HeadError::HostForeign),
+            Some(host) if !hosts.accepts_all && !hosts.contain(host) => Err(HeadError::HostForeign),
             Some(host) if origin.is_some_and(|origin| !is_same_site(origin, host)) => Err(HeadError::OriginForeign),
             _ => Ok(Some(head)),
         }
@@ -192,7 +195,12 @@ fn is_same_site(origin: &str, host: &str) -> bool {
 impl Hosts {
     /// Accepts the given host names, each without a port.
     pub fn new<'a>(names: impl IntoIterator<Item = &'a str>) -> Hosts {
-        Hosts(names.into_iter().chain(["localhost"]).map(normal).collect())
+        Hosts { names: names.into_iter().chain(["localhost"]).map(normal).collect(), accepts_all: false }
+    }
+
+    /// Accepts every name. This is only for a port that serves nothing that a browser can ask for.
+    pub(crate) fn all() -> Hosts {
+        Hosts { names: BTreeSet::new(), accepts_all: true }
     }
 
     /// The names in these addresses `host:port`, and further `names`.
@@ -213,7 +221,7 @@ impl Hosts {
         let v6 = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
         match v6 {
             Some(v6) => v6.parse::<Ipv6Addr>().is_ok(),
-            None => name.parse::<Ipv4Addr>().is_ok() || self.0.contains(&normal(name)),
+            None => name.parse::<Ipv4Addr>().is_ok() || self.names.contains(&normal(name)),
         }
     }
 }
