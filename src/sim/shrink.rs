@@ -190,7 +190,7 @@ impl Search<'_, '_> {
 
     /// Tries the run with fewer clients of each kind, and without each optional feature.
     fn fewer_clients(&mut self) {
-        self.lowest(0..=1, |options, count| options.http_clients = Some(count));
+        self.lowest(0..=2, |options, count| options.http_clients = Some(count));
         self.lowest(0..=2, |options, count| options.redis_clients = Some(count));
         let names = self.summary.ops.iter().map(|id| id.client as usize);
         let last = names.filter(|name| *name < redis_clients::FIRST_NAME).max();

@@ -52,6 +52,31 @@ pub(super) fn at_one_node(api: &mut Api<'_>) {
     assert_eq!(api.get("/v1/keys?prefix=lock&count_only").ok()["count"], 0);
 }
 
+pub(super) fn seats(api: &mut Api<'_>) {
+    let leases: [String; 3] = std::array::from_fn(|_| grant(api, 600_000));
+    let [first, second, third] =
+        leases.each_ref().map(|lease| api.post(JOB, &[], &json!({ "lease": lease, "holders": 2 })).ok());
+    assert_eq!([&first["seat"], &second["key"], &third["held"]], [&json!(1), &json!("lock/job,seat=2"), &json!(false)]);
+    revoke(api, &leases[2]);
+
+    let [first_path, second_path] =
+        [&first, &second].map(|held| format!("/v1/holds/{}", held["hold"].as_str().unwrap()));
+    assert_eq!(api.put(&first_path, "").ok()["held"], true);
+    assert_eq!(api.get(&format!("{first_path}?wait_ms=1")).ok()["held"], true);
+    api.send("DELETE /v1/keys/lock/job,seat=1", &[], "").ok();
+    assert_eq!(api.put(&first_path, "").error(), "409 lost");
+    assert_eq!(api.get(&format!("{first_path}?wait_ms=60000")).ok()["held"], false);
+    assert_eq!(
+        api.post("/v1/renewals", &[], &json!({ "holds": [second["hold"], first["hold"]] })).ok()["lost"],
+        json!([1])
+    );
+    assert_eq!(api.put("/v1/holds/AAAA", "").error(), "400 bad_request");
+
+    assert_eq!(api.send(&format!("DELETE {first_path}"), &[], "").ok()["held"], false);
+    assert_eq!(api.send(&format!("DELETE {second_path}"), &["Idempotency-Key: seat"], "").ok()["held"], true);
+    assert_eq!(api.get("/v1/keys?prefix=lock&count_only").ok()["count"], 0);
+}
+
 #[test]
 fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
     let mut cluster = start_cluster(3, &super::FLAGS[..2]);

@@ -3,6 +3,7 @@
 //! A test fails if that file has a parameter, field or successful response that no exchange has shown.
 
 mod browsing;
+mod channel;
 mod client;
 mod generated;
 mod history;
@@ -46,6 +47,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     watches(api, connect);
     whole_prefixes(api, connect);
     locks::at_one_node(api);
+    locks::seats(api);
     let members = cluster.synod(["--output", "json", "members"]).run().json();
     assert_eq!(api.get("/v1/members").ok()["members"], members["members"]);
     let absolute = http_get(cluster.debug_address(1), "http://localhost/v1/keys/color?raw", "localhost");
@@ -133,6 +135,9 @@ fn conditions(api: &mut Api<'_>) {
     assert_eq!(api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status, 200);
     assert_eq!(api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status, 412);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
+    let version = api.put("/v1/keys/once?if_version=0", "").ok()["version"].take();
+    assert_eq!(api.put("/v1/keys/once?if_version=0", "").error(), "412 precondition_failed");
+    api.send(&format!("DELETE /v1/keys/once?if_version={version}"), &[], "").ok();
     let version = api.put("/v1/keys/listed", "").ok()["version"].take();
     let one = format!("If-None-Match: \"{version}\"");
     let both = format!("If-Match: \"999999\", \"{version}\"");

@@ -30,7 +30,7 @@ const KEPT_BYTES_MAX: usize = 2048;
 /// Most stored inputs of one target.
 const KEPT_FILES_MAX: usize = 40;
 /// Number of targets that share the time of `FUZZ`.
-const TARGETS: u32 = 18;
+const TARGETS: u32 = 19;
 /// If the address space grows by more than this, an unchecked length was used for an allocation.
 const GROWTH_MAX_BYTES: u64 = 1 << 30;
 

@@ -11,7 +11,7 @@
 //! * [`wire`]: frames, messages, records. [`disk`]: the log, identity and snapshots. [`text`]: commands, scripts,
 //!   histories, HTTP requests.
 //! * [`client`]: the state machine of the client. [`redis`]: a connection of a client of Redis, and [`resp`] its parsers.
-//!   [`node`]: a real node, with fuzzed clients, peers and debug connections.
+//!   [`node`]: a real node, with fuzzed clients, channels, peers and debug connections.
 //! * [`boundaries`]: the limits of every numeric argument. [`store`]: the cluster in memory behind it and [`redis`].
 //! * [`driver`], [`mutate`]: the fuzzer.
 //!

@@ -4,17 +4,20 @@
 use super::driver::{Target, fuzz};
 use super::text::COMMAND_WORDS;
 use super::wire::{frames, repair_frames};
+use crate::support::channel::{UPGRADE, call};
 use crate::support::read_some;
 use bytes::BytesMut;
 use clap::Parser;
 use socket2::{Domain, Socket, Type};
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use synod::paxos::{Incarnation, NodeId, Start};
+use synod::paxos::{Incarnation, LogTime, NodeId, Start};
+use synod::wire::channel::{AnswerHead, Call, WriteName, encode_cancel};
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::hello::{FEATURES, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod::wire::{Frame, FrameType, Hello, HelloKind};
@@ -239,6 +242,61 @@ fn fuzz_streams(
 #[test]
 fn a_node_answers_or_closes_on_fuzzed_client_input() {
     fuzz_frames("node-client", 1, &hello(HelloKind::Client { secret: None }), FrameType::allowed_from_client);
+}
+
+/// Each kind of call on its own, and all of them at once.
+fn channel_streams() -> Vec<Vec<u8>> {
+    // The lease lock/a/1, with the second of two seats since revision 3.
+    const HOLD: &str = "AAAAAAAAAAMAAgACAAZsb2NrL2EvMQ";
+
+    let name = Some(WriteName { client: 1, number: 1, valid_until: LogTime(30_000) });
+    let calls = [
+        call("POST /v1/txn", "", r#"{"then":[{"op":"grant","lease":"lock/a/1","ttl_ms":9000}]}"#),
+        call("PUT /v1/keys/?ttl_ms=9000&if_version=0", "k", "v"),
+        Call { name, ..call("PUT /v1/keys/", "k", "v") },
+        Call { name, settles: true, ..call("DELETE /v1/keys/", "k", "") },
+        call("GET /v1/keys/?at=1", "k", ""),
+        call("GET /v1/keys?prefix=k&limit=1&reverse", "", ""),
+        Call { reports_emptied: true, ..call("GET /v1/watch?prefix=&initial", "", "") },
+        call("GET /v1/watch?key=k&after=1&keys_only", "", ""),
+        call("POST /v1/locks/", "a", r#"{"lease":"lock/a/1","holders":2,"wait_ms":99999}"#),
+        call("POST /v1/renewals", "", format!(r#"{{"holds":["{HOLD}","{HOLD}"]}}"#)),
+        call("GET /v1/holds/?wait_ms=99999", HOLD, ""),
+        call("DELETE /v1/holds/", HOLD, ""),
+    ];
+    let ping = frame::encode_to_bytes(&Frame::Ping { nonce: 7 }, 0).to_vec();
+    let mut streams: Vec<Vec<u8>> = (1..).zip(calls).map(|(id, call)| call.encode(id)).collect();
+    streams.push([streams.concat(), encode_cancel(7), encode_cancel(9), ping].concat());
+    streams
+}
+
+#[test]
+fn a_node_answers_or_closes_on_fuzzed_calls_of_a_channel() {
+    let node = Fixture::start(1, None);
+    let target = Target { mend: repair_frames, ..Target::new("node-channel", channel_streams(), 2_000) };
+    fuzz(&target, |stream| {
+        let answer = node.send_bytes(node.address, &[UPGRADE.as_bytes(), stream].concat(), false);
+        // The node may reset a connection that has sent an invalid frame.
+        let head_bytes = answer.windows(4).position(|window| window == b"\r\n\r\n").map_or(answer.len(), |at| at + 4);
+        let mut rest = BytesMut::from(&answer[head_bytes..]);
+
+        let mut words = BTreeSet::new();
+        while let Some(type_byte) = rest.get(8) {
+            if FrameType::from_byte(*type_byte).is_ok() {
+                let Some((header, _)) = frame::next_frame(&mut rest, FRAME_BYTES_MAX).expect("a whole frame") else {
+                    break;
+                };
+                words.insert(format!("{:?}", header.frame_type));
+            } else {
+                let Some((head, body)) = AnswerHead::next(&mut rest).expect("a whole answer") else { break };
+                let error = serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default();
+                assert!(head.status < 400 || error["outcome"].is_string(), "{head:?} {body:?}");
+                words.insert(error["error"].to_string());
+            }
+        }
+        Vec::from_iter(words).join(" ")
+    });
+    node.assert_serves();
 }
 
 #[test]

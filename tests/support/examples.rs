@@ -41,7 +41,7 @@ pub(crate) fn examples() -> BTreeMap<&'static str, Example> {
     examples
 }
 
-fn hex_of(name: &str, line: &str) -> Vec<u8> {
+pub(crate) fn hex_of(name: &str, line: &str) -> Vec<u8> {
     let hex: String = line.split("  ").next().unwrap_or_default().split_whitespace().collect();
     assert!(hex.len().is_multiple_of(2), "{name}: half a byte in {line:?}");
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap_or_else(|_| panic!("{name}: no hex in {line:?}"));

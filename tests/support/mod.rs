@@ -28,6 +28,7 @@
 
 pub(crate) mod archiver;
 pub(crate) mod background;
+pub(crate) mod channel;
 pub(crate) mod examples;
 pub(crate) mod failover;
 pub(crate) mod far_link;

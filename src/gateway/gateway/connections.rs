@@ -264,6 +264,12 @@ impl Gateway {
         self.step(id, now, |driver| driver.context.close());
     }
 
+    /// Replaces the session of a connection.
+    #[cfg(test)]
+    pub(crate) fn set_session(&mut self, id: u64, session: Box<dyn ProtocolSession>, now: Time) {
+        self.step(id, now, |driver| *driver.session = session);
+    }
+
     pub(super) fn step<T>(&mut self, id: u64, now: Time, step: impl FnOnce(&mut Driver<'_>) -> T) -> Option<T> {
         self.table.step(&mut self.shared, &mut *self.front, id, now, step)
     }

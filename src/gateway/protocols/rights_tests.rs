@@ -1,11 +1,13 @@
 //! Every operation of every port, for every kind of user. The examples follow from the operations: each `match` below
 //! leads from one variant to the next, so a new variant does not compile until it has an example.
 
+use super::api::testing::{answers, call, open_channel, routes};
 use super::debug::Command;
 use super::http::request::Page;
 use crate::access::Right;
 use crate::access::{Denied, Identity, SecretHash, Users};
 use crate::rights::*;
+use crate::testing::Bench;
 use bytes::Bytes;
 use synod_command::{DataCommand, FaultCommand};
 use synod_paxos::NodeId;
@@ -13,6 +15,7 @@ use synod_paxos::Slot;
 use synod_proto::cluster_config::ConfigRequest;
 use synod_proto::kv::{self, Action, Condition, LeaderLoad, LeaseQuery, LoadStep, Op, Query, Txn};
 use synod_proto::kv::{Answer, Done, Entry, Expect, Range, Test, Ttl, Versioned};
+use synod_proto::wire::channel::Call;
 use synod_proto::wire::{Frame, Outcome, RequestOp, Served};
 use synod_proto::wire::{InitRequest, MembersOp, MembersRequest};
 use synod_proto::wire::{Request, Secret, frame};
@@ -318,6 +321,48 @@ fn a_request_for_keys_of_several_prefixes_needs_the_right_to_all_of_them() {
         let verdict = of_request(&op, &mut |needed| users.judge(&identity(3), needed));
         assert_eq!(verdict.is_ok(), is_permitted, "{op:?}: {verdict:?}");
     }
+}
+
+/// A valid call of a route, for keys with the prefix. `None`: the route names no key.
+fn call_of(method: &'static str, path: &str) -> Option<Call> {
+    // The lease lock/app/x/1, with the lock since revision 3.
+    const HOLD: &str = "AAAAAAAAAAMAAQABAApsb2NrL2FwcC94LzE";
+
+    let (fixed, _) = path.split_once('{').unwrap_or((path, ""));
+    Some(match (method, fixed) {
+        (_, "/v1" | "/v1/members" | "/v1/openapi.json") => return None,
+        (_, "/v1/keys/" | "/v1/leases/") => call(method, fixed, "app/x", ""),
+        (_, "/v1/holds/") => call(method, fixed, HOLD, ""),
+        (_, "/v1/locks/") => call(method, fixed, "app/x", r#"{"lease":"lock/app/x/1"}"#),
+        (_, "/v1/renewals") => call(method, fixed, "", &format!(r#"{{"holds":["{HOLD}"]}}"#)),
+        (_, "/v1/txn") => call(method, fixed, "", r#"{"then":[{"op":"delete","key":"app/x"}]}"#),
+        ("POST", "/v1/leases") => call(method, fixed, "", r#"{"ttl_ms":1,"prefix":"app/"}"#),
+        (_, "/v1/elements") => call(method, "/v1/elements?key=app/x", "", ""),
+        _ => call(method, &format!("{fixed}?prefix=app/"), "", ""),
+    })
+}
+
+#[test]
+fn every_call_on_a_channel_needs_the_rights_to_its_keys() {
+    let users = "other no-secret own=other/\nreader no-secret read=app/ read=lock/app/\nowner no-secret own=app/";
+    for call in routes().filter_map(|(method, path)| call_of(method, path)) {
+        for (user, is_allowed) in [("other", false), ("reader", call.method == "GET"), ("owner", true)] {
+            let mut bench = Bench::new(Some(users));
+            let id = open_channel(&mut bench, user);
+            bench.send(id, &call.encode(1));
+            let has_asked = !bench.requests().is_empty();
+            let is_served = answers(&mut bench, id).iter().any(|(head, _)| head.status == 200);
+            assert_eq!(has_asked || is_served, is_allowed, "{user}: {call:?}");
+        }
+    }
+}
+
+#[test]
+fn channel_closes_when_its_user_loses_a_right() {
+    let mut bench = Bench::new(Some("ann no-secret write=app/\nbob no-secret write=app/"));
+    let [ann, bob] = ["ann", "bob"].map(|user| open_channel(&mut bench, user));
+    bench.set_users("ann no-secret read=app/\nbob no-secret write=app/");
+    assert_eq!([ann, bob].map(|id| bench.is_open(id)), [false, true]);
 }
 
 fn next_command(last: Option<&Command>) -> Option<Command> {

@@ -14,6 +14,8 @@ use synod_proto::wire::Request;
 use synod_redis_front::session::TIMEOUT;
 
 const ALLOWANCE: Duration = Duration::from_millis(1_500);
+/// The writes of channels count from here, so that the check can tell them apart. Their names have their time limits.
+pub(crate) const FIRST_CHANNEL_NUMBER: u64 = 1 << 56;
 
 /// What the check knows of one process.
 pub(crate) struct LateWrites {
@@ -47,6 +49,7 @@ impl LateWrites {
             (_, None | Some(Op::Settle | Op::Release | Op::Close)) => return Ok(()),
             _ if request.op.read_only_txn().is_some() => return Ok(()),
             (Port::Redis, _) => self.redis_timeout + request.op.transfer_time(),
+            (Port::Api, _) if !request.is_keyed() && request.number >= FIRST_CHANNEL_NUMBER => return Ok(()),
             (Port::Api, _) => self.request_timeout,
             _ => return Ok(()),
         };

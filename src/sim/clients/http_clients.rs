@@ -4,8 +4,11 @@
 //! that. Some writes cut their node off from its peers, so that they are chosen while the node cannot learn it.
 //! Most keyed writes use a ticket, by the rules that the libraries follow.
 //!
-//! Not here: the bytes of requests and the check of responses (`counter`).
+//! Every third client uses a channel instead.
+//!
+//! Not here: the bytes of requests and the check of responses (`counter`, `channel_counter`).
 
+mod channel_counter;
 mod counter;
 
 use super::client::{Mix, SimClient};
@@ -16,6 +19,8 @@ use crate::options::{OpId, Options};
 use crate::prng::{Prng, Stream};
 use crate::queue::Event;
 use crate::report::Violation;
+use bytes::Bytes;
+use channel_counter::ChannelCounter;
 use counter::{Counter, Verdict};
 use fastrand::Rng;
 use std::collections::BTreeMap;
@@ -48,7 +53,7 @@ pub(crate) struct HttpClients(BTreeMap<usize, HttpClient>);
 #[derive(Debug)]
 struct HttpClient {
     name: usize,
-    counter: Counter,
+    counter: Box<dyn Dialogue>,
     /// The node that it uses, or tries next.
     node: usize,
     /// Number of operations so far, including those that were left out.
@@ -63,10 +68,32 @@ struct HttpClient {
     rng: Rng,
 }
 
+/// What a client sends, and its check of what it gets.
+trait Dialogue: std::fmt::Debug {
+    /// Draws the next operation.
+    fn begin(&mut self, number: u32, now: Time, rng: &mut Rng);
+
+    fn on_connected(&mut self) {}
+
+    fn is_writing(&self) -> bool;
+
+    /// The bytes of the operation's next request, which is now sent.
+    fn request(&mut self, now: Time, rng: &mut Rng) -> Bytes;
+
+    /// No response will come.
+    fn on_lost(&mut self) -> Verdict;
+
+    /// Takes bytes from the node. `None`: they end no request.
+    fn receive(&mut self, bytes: &[u8], now: Time, rng: &mut Rng) -> Result<Option<Verdict>, Violation>;
+
+    /// Rare events since the last call, for the report.
+    fn take_marks(&mut self) -> Vec<&'static str>;
+}
+
 /// The hosts of a seed's HTTP clients. A third of all seeds have some.
 pub(crate) fn hosts(options: &Options, prng: Prng) -> Vec<SimClient> {
     let mut rng = prng.stream(Stream::Shape, 2, 0);
-    let count = options.http_clients.unwrap_or([0, 0, 2][rng.usize(0..3)]);
+    let count = options.http_clients.unwrap_or([0, 0, 3][rng.usize(0..3)]);
     let mix = Mix::draw(1, &mut rng); // it is never used
     let host = |name| SimClient::new(name, 0, options.size(), mix.clone(), prng);
     (FIRST_NAME..FIRST_NAME + count).map(host).collect()
@@ -98,7 +125,10 @@ impl HttpClients {
         event: ClientEvent,
     ) -> Result<(), Violation> {
         match event {
-            ClientEvent::Connected => self.send_request(cluster, client),
+            ClientEvent::Connected => {
+                self.get(client).counter.on_connected();
+                self.send_request(cluster, client);
+            }
             ClientEvent::Bytes(bytes) => self.on_bytes(cluster, client, &bytes)?,
             ClientEvent::Refused | ClientEvent::Lost => self.on_lost(cluster, client),
         }
@@ -109,9 +139,13 @@ impl HttpClients {
     pub(crate) fn begin(&mut self, cluster: &mut Cluster, clients: Range<usize>) {
         for (name, client) in (FIRST_NAME..).zip(clients) {
             let mut rng = cluster.prng.stream(Stream::Client, name as u64, u64::MAX - 1);
+            let counter: Box<dyn Dialogue> = match (name - FIRST_NAME) % 3 {
+                2 => Box::new(ChannelCounter::new(name, &mut rng)),
+                _ => Box::new(Counter::new(name)),
+            };
             let state = HttpClient {
                 name,
-                counter: Counter::new(name),
+                counter,
                 node: rng.usize(..) % cluster.nodes.len(),
                 operations: 0,
                 begun: None,
@@ -173,7 +207,7 @@ impl HttpClients {
 
         let is_calm = cluster.liveness_phase.is_some();
         let state = self.get(client);
-        let mut rest = state.counter.request();
+        let mut rest = state.counter.request(cluster.now, &mut state.rng);
         let first = rest.split_to(state.rng.usize(1..rest.len()));
         let is_impatient = !is_calm && state.rng.u8(..4) == 0;
         if state.counter.is_writing() && state.rng.u8(..100) < CUT_PERCENT {
@@ -192,13 +226,14 @@ impl HttpClients {
     /// complete.
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
         let state = self.get(client);
-        let verdict = state.counter.receive(bytes, &mut state.rng);
-        for mark in std::mem::take(&mut state.counter.marks) {
+        let verdict = state.counter.receive(bytes, cluster.now, &mut state.rng);
+        for mark in state.counter.take_marks() {
             cluster.shared.counts.borrow_mut().mark(mark);
         }
 
         match verdict {
             Ok(None) => {}
+            Ok(Some(Verdict::Upgraded)) => self.send_request(cluster, client),
             Ok(Some(verdict)) => self.end_request(cluster, client, verdict),
             Err(violation) => {
                 cluster.shared.checks.borrow().unless_ignored(Err(violation))?;

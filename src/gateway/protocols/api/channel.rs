@@ -151,23 +151,12 @@ impl ProtocolSession for ChannelSession {
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         let dropped_bytes = self.dropped_bytes.take();
         let place = place_of(request);
-        let outage = match &reply.outcome {
-            Outcome::NotDone { code, .. } if code.is_retryable() && self.scans.contains(&place) => Some(*code),
-            _ => None,
-        };
-
         self.step(context, place, |exchange, context| {
             if let Some(bytes) = dropped_bytes {
                 exchange.on_reply_dropped(bytes);
             }
             exchange.on_reply(context, request, reply);
         });
-
-        if let Some(code @ (Code::NoLeader | Code::NoQuorum | Code::Expired | Code::ShuttingDown)) = outage
-            && !self.scans.contains(&place)
-        {
-            self.fail_deferred_scans(context, code);
-        }
     }
 
     fn on_reply_dropped(&mut self, bytes: usize) {
@@ -205,11 +194,7 @@ impl ProtocolSession for ChannelSession {
 
         let due = self.deadlines.iter().take_while(|(at, _)| *at <= now).map(|(_, place)| *place);
         for place in Vec::from_iter(due) {
-            let was_scanning = self.scans.contains(&place);
             self.step(context, place, |exchange, context| exchange.on_deadline(context, node, None));
-            if was_scanning && !self.scans.contains(&place) {
-                self.fail_deferred_scans(context, Code::Expired);
-            }
         }
     }
 
@@ -366,6 +351,7 @@ impl ChannelSession {
             self.deadlines.extend(after.deadline.map(|at| (at, place)));
         }
 
+        let mut is_scan_unserved = false;
         if after.needs_scan && !before.needs_scan {
             if self.scans.len() == CHANNEL_SCANS_MAX {
                 call.exchange.defer_scan(context);
@@ -374,6 +360,7 @@ impl ChannelSession {
         } else if before.needs_scan && !after.needs_scan {
             if let Some(index) = self.scans.iter().position(|scan| *scan == place) {
                 self.scans.swap_remove(index);
+                is_scan_unserved = call.exchange.is_unserved();
             } else if let Some(index) = self.deferred_scans.iter().position(|scan| *scan == place) {
                 self.deferred_scans.remove(index);
             }
@@ -381,6 +368,19 @@ impl ChannelSession {
 
         if let Some(ended) = self.calls[place].take_if(|call| call.exchange.is_idle()) {
             self.free(context, place, ended);
+        }
+        if is_scan_unserved {
+            self.fail_deferred_scans(context);
+        }
+    }
+
+    /// This node could not serve a scan. Those that wait would each find that out only after a timeout of their own.
+    #[cold]
+    fn fail_deferred_scans(&mut self, context: &mut Context<'_>) {
+        for place in std::mem::take(&mut self.deferred_scans) {
+            let error =
+                ApiError::of_code(Code::Busy, "this node could not read the initial keys of an earlier watch".into());
+            self.step(context, place, |exchange, context| exchange.fail(context, error));
         }
     }
 
@@ -409,15 +409,6 @@ impl ChannelSession {
             self.scans.push(place);
             call.exchange.allow_scan(context);
             self.count(context, place);
-        }
-    }
-
-    /// This node could not serve a scan. Those that wait would each find that out only after a timeout of their own.
-    fn fail_deferred_scans(&mut self, context: &mut Context<'_>, code: Code) {
-        for place in std::mem::take(&mut self.deferred_scans) {
-            self.step(context, place, |exchange, context| {
-                exchange.fail(context, ApiError::of_code(code, String::new()))
-            });
         }
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Exchange {
     reads_page: bool,
     /// Whether a stream may read its initial values now.
     may_scan: bool,
+    /// Whether the stream has ended with an error that another node may not have.
+    is_unserved: bool,
 }
 
 #[derive(Debug)]
@@ -112,6 +114,7 @@ impl Exchange {
             reply_bytes: 0,
             reads_page: false,
             may_scan: true,
+            is_unserved: false,
         }
     }
 
@@ -132,6 +135,10 @@ impl Exchange {
         matches!(self.phase, Phase::Watching(_))
     }
 
+    pub(super) fn is_unserved(&self) -> bool {
+        self.is_unserved
+    }
+
     pub(super) fn activity(&self) -> Activity {
         let is_working = self.local_client.is_busy();
         Activity {
@@ -150,6 +157,7 @@ impl Exchange {
         self.id_base = id_base;
         self.waited = context.client.waited(context.service_time());
         self.may_scan = !outlet.is_channel();
+        self.is_unserved = false;
 
         let facts = &mut Facts { version: cluster.version, name, cluster, machine: node.machine, context };
         let progress = call.begin(body, facts);
@@ -435,7 +443,10 @@ impl Exchange {
     fn end_stream(&mut self, context: &mut Context<'_>, error: ApiError) {
         match (&self.phase, self.outlet) {
             (Phase::Watching(stream), Outlet::Http { delivery, .. }) => stream.close(context, delivery, error),
-            (Phase::Watching(_), Outlet::Channel(_)) => self.fail(context, error),
+            (Phase::Watching(_), Outlet::Channel(_)) => {
+                self.is_unserved = error.is_unavailable();
+                self.fail(context, error);
+            }
             _ => {}
         }
     }

@@ -169,6 +169,8 @@ struct RenewalsBody {
 struct Renew {
     /// Whether the path names the only hold, whose loss is then an error.
     is_in_path: bool,
+    /// The number of holds in the request.
+    count: usize,
     /// The holds that are neither renewed nor lost yet, with their indexes.
     open: VecDeque<(usize, Hold)>,
     /// The next transaction renews only the first of them, because one of them has spoilt a shared one.
@@ -244,6 +246,7 @@ impl Call for Renew {
         if !self.is_in_path {
             self.open = parse_renewals(&body)?.into_iter().enumerate().collect();
         }
+        self.count = self.open.len();
         self.next()
     }
 
@@ -280,7 +283,7 @@ impl Call for Renew {
 
     /// A hold whose key has become a collection, or is forbidden by now, must not take the others with it.
     fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
-        let concerns_one = code == Code::WrongType || (code == Code::Forbidden && !self.is_in_path);
+        let concerns_one = code == Code::WrongType || (code == Code::Forbidden && self.count > 1);
         if !concerns_one {
             return Err(ApiError::of_code(code, detail));
         }

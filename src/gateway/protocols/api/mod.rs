@@ -39,6 +39,8 @@ mod server_events;
 mod sizes;
 mod stream;
 #[cfg(test)]
+pub(super) mod testing;
+#[cfg(test)]
 mod tests;
 mod ticket;
 mod txn;

@@ -224,6 +224,10 @@ impl ApiError {
         }
     }
 
+    pub(super) fn is_unavailable(&self) -> bool {
+        self.status.starts_with("503")
+    }
+
     fn outcome(&self) -> &'static str {
         if self.status == UNKNOWN { "unknown" } else { "not_done" }
     }

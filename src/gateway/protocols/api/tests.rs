@@ -1,6 +1,7 @@
 //! Connections, framing, users and limits. `tests/api` runs the calls against real nodes.
 
 mod calls;
+mod channel;
 mod names;
 
 use super::routes::{Content, OPENAPI, ROUTES};
@@ -71,7 +72,9 @@ fn the_routes_are_those_of_the_openapi_file() {
         };
         assert_eq!(names("query"), route.parameters.iter().map(|it| it.to_string()).collect(), "{path}");
         assert_eq!(names("header").contains("If-Match"), route.is_conditional, "{path}");
-        let is_one_write = route.method != "GET" && path != "/v1/locks/{name}";
+        let is_repeatable =
+            matches!((route.method, path), (_, "/v1/locks/{name}" | "/v1/renewals") | ("PUT", "/v1/holds/{hold}"));
+        let is_one_write = route.method != "GET" && !is_repeatable;
         assert_eq!(names("header").contains("Idempotency-Key"), is_one_write, "{path}");
         assert_eq!(operation["requestBody"].is_null(), route.content == Content::Nothing, "{path}");
     }

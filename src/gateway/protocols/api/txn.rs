@@ -9,8 +9,10 @@ use super::ticket::Ticket;
 use bytes::Bytes;
 use serde::Deserialize;
 use synod_command::AnswerKind;
-use synod_proto::kv::{Action, ActionAnswer, Answer, Comparison, Condition, Done, KeyWrites, Op, Test, Ttl, Txn};
-use synod_proto::wire::RequestOp;
+use synod_proto::kv::{
+    Action, ActionAnswer, ActionError, Answer, Comparison, Condition, Done, KeyWrites, Op, Test, Ttl, Txn,
+};
+use synod_proto::wire::{Code, RequestOp};
 
 /// When a written key expires.
 #[derive(Clone, Debug)]
@@ -244,6 +246,11 @@ impl Call for RunTxn {
         };
 
         let response = match self.writes.as_ref().and_then(|writes| writes.first_failed(held, answers)) {
+            // The local client notices this too, but not in the answer to a settle.
+            Some(_) if answers.len() > 1 && !answers.contains(&ActionAnswer::Failed(ActionError::RolledBack)) => {
+                let advice = "a write has failed, and the cluster has not undone the others: run synod finish-upgrade";
+                return Err(ApiError::unknown(Code::NotSupported, advice));
+            }
             Some(failed) => ApiError::of_failed_write(failed).at(done.revision).into(),
             None => Response::json(|object| {
                 object.value("held", &held);
@@ -287,7 +294,7 @@ fn write_answer(object: &mut Object<'_>, answer: &ActionAnswer) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_proto::kv::{ActionError, Versioned};
+    use synod_proto::kv::Versioned;
 
     #[test]
     fn answers_match_cli_json() {

@@ -3,6 +3,7 @@
 //! Only this client changes its key, each time by one. So the value lies between the highest one that it has seen and the
 //! number of writes that it was not told are *not done*. A write that runs twice, or runs although it was denied, exceeds that.
 
+use super::Dialogue;
 use crate::clients::operations::KEY_PREFIX;
 use crate::report::Violation;
 use bytes::Bytes;
@@ -21,6 +22,8 @@ pub(super) enum Verdict {
     Failed,
     /// The operation continues at another node.
     Again,
+    /// The connection has become a channel, on which the operation continues.
+    Upgraded,
 }
 
 #[derive(Debug)]
@@ -74,7 +77,7 @@ pub(super) struct Counter {
     /// Whether the head of an event stream has arrived.
     is_streaming: bool,
     /// Rare events, for the report.
-    pub(super) marks: Vec<&'static str>,
+    marks: Vec<&'static str>,
 }
 
 fn wrong<T>(rule: &'static str, text: String) -> Result<T, Violation> {
@@ -90,26 +93,8 @@ fn number_in(value: &Value) -> u64 {
     value.as_str().map_or(0, |text| text.parse().expect("only increments write this key"))
 }
 
-impl Counter {
-    pub(super) fn new(name: usize) -> Counter {
-        Counter {
-            key: format!("{KEY_PREFIX}-http/{name}"),
-            seen: 0,
-            possible: 0,
-            operation: Operation::Read,
-            begun: Time::ZERO,
-            ticket: None,
-            used_ticket: None,
-            is_in_doubt: false,
-            is_sent: false,
-            followed: None,
-            input: Vec::new(),
-            is_streaming: false,
-            marks: Vec::new(),
-        }
-    }
-
-    pub(super) fn begin(&mut self, number: u32, now: Time, rng: &mut Rng) {
+impl Dialogue for Counter {
+    fn begin(&mut self, number: u32, now: Time, rng: &mut Rng) {
         self.begun = now;
         self.is_in_doubt = false;
         self.operation = match rng.u8(..10) {
@@ -122,24 +107,11 @@ impl Counter {
         };
     }
 
-    /// Some writes use a ticket again, as a forked process would. Some time limits pass while their write is under way.
-    fn draw_ticket(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
-        match rng.u8(..8) {
-            0..3 => return None,
-            3 => {}
-            _ => self.used_ticket = self.ticket.take(),
-        }
-        let (ticket, got_at) = self.used_ticket.clone()?;
-        let timeout_ms = if rng.u8(..4) == 0 { rng.u64(..500) } else { 11_000 };
-        Some((ticket, self.begun.since(got_at).as_millis() as u64 + timeout_ms))
-    }
-
-    pub(super) fn is_writing(&self) -> bool {
+    fn is_writing(&self) -> bool {
         matches!(self.operation, Operation::Write | Operation::Keyed { answer: None, .. })
     }
 
-    /// The bytes of the operation's next request, which is now sent.
-    pub(super) fn request(&mut self) -> Bytes {
+    fn request(&mut self, _: Time, _: &mut Rng) -> Bytes {
         // Each write raises the highest possible value by one. A repeat of a write in doubt is counted already.
         self.possible += u64::from(self.is_writing() && !self.is_in_doubt);
         self.is_sent = true;
@@ -177,8 +149,7 @@ impl Counter {
         format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n{body}").into()
     }
 
-    /// No response will come.
-    pub(super) fn on_lost(&mut self) -> Verdict {
+    fn on_lost(&mut self) -> Verdict {
         self.is_in_doubt |= std::mem::take(&mut self.is_sent);
         match self.operation {
             Operation::Keyed { answer: None, .. } => Verdict::Again,
@@ -186,8 +157,7 @@ impl Counter {
         }
     }
 
-    /// Takes bytes of the response. `None`: more must come.
-    pub(super) fn receive(&mut self, bytes: &[u8], rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
+    fn receive(&mut self, bytes: &[u8], _: Time, rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
         if !self.is_sent {
             return wrong("api-error-states-outcome", format!("\"{}\" answers no request", bytes.escape_ascii()));
         }
@@ -195,6 +165,42 @@ impl Counter {
         let verdict = if self.is_streaming { self.take_events()? } else { self.take_response(rng)? };
         self.is_sent = verdict.is_none();
         Ok(verdict)
+    }
+
+    fn take_marks(&mut self) -> Vec<&'static str> {
+        std::mem::take(&mut self.marks)
+    }
+}
+
+impl Counter {
+    pub(super) fn new(name: usize) -> Counter {
+        Counter {
+            key: format!("{KEY_PREFIX}-http/{name}"),
+            seen: 0,
+            possible: 0,
+            operation: Operation::Read,
+            begun: Time::ZERO,
+            ticket: None,
+            used_ticket: None,
+            is_in_doubt: false,
+            is_sent: false,
+            followed: None,
+            input: Vec::new(),
+            is_streaming: false,
+            marks: Vec::new(),
+        }
+    }
+
+    /// Some writes use a ticket again, as a forked process would. Some time limits pass while their write is under way.
+    fn draw_ticket(&mut self, rng: &mut Rng) -> Option<(String, u64)> {
+        match rng.u8(..8) {
+            0..3 => return None,
+            3 => {}
+            _ => self.used_ticket = self.ticket.take(),
+        }
+        let (ticket, got_at) = self.used_ticket.clone()?;
+        let timeout_ms = if rng.u8(..4) == 0 { rng.u64(..500) } else { 11_000 };
+        Some((ticket, self.begun.since(got_at).as_millis() as u64 + timeout_ms))
     }
 
     /// Handles the response in the input. Returns `None` while more bytes are needed.
