@@ -281,6 +281,8 @@ impl HttpClients {
         if state.owed > 0 {
             let pause = Duration::from_millis(state.rng.u64(PAUSE_MS));
             self.set_timer(cluster, client, pause, false);
+        } else {
+            cluster.disconnect_all(client);
         }
     }
 

@@ -4,9 +4,10 @@ import io
 import sys
 
 from synod_client import Client
-from synod_client.api.default import (about, delete, delete_prefix, elements, get, get_lease, grant, keep_alive, list_,
-                                      list_leases, lock, members, openapi, put, revoke, sizes, txn, watch)
-from synod_client.models import Action, ActionOp, Claim, Condition, Grant, Txn
+from synod_client.api.default import (about, delete, delete_prefix, elements, get, get_lease, grant, guard_hold, keep_alive, list_,
+                                      list_leases, lock, members, openapi, put, release_hold, renew_hold, renew_holds, revoke, sizes,
+                                      txn, watch)
+from synod_client.models import Action, ActionOp, Claim, Condition, Grant, Renewals, Txn
 from synod_client.types import File
 
 hooks = {"request": [lambda request: print(request.method, request.url.path)]}
@@ -36,9 +37,11 @@ result = call(txn, body=Txn(if_=[Condition(key="app/color", version=version)], t
 assert result.held and all(answer.answer != "failed" for answer in result.answers), result
 
 lease = call(grant, body=Grant(ttl_ms=60000, prefix="lock/job/")).id
-assert call(lock, "job", body=Claim(lease=lease, keep_place=False)).held
+hold = call(lock, "job", body=Claim(lease=lease, keep_place=False)).hold
+assert call(guard_hold, hold).held and call(renew_hold, hold).held and call(renew_holds, body=Renewals([hold])).lost == []
 assert call(keep_alive, lease).ttl_ms == 60000 and call(get_lease, lease).key_count == len(call(list_leases).leases) == 1
 assert call(revoke, lease).key_count == 1
+assert not call(release_hold, hold).held
 
 # The generated function would wait for the end of the stream.
 with client.get_httpx_client().stream(**watch._get_kwargs(key="app/color", after=str(version - 1))) as events:

@@ -43,10 +43,14 @@ const result = await ok(client.POST("/v1/txn", {
 check(result.held && result.answers.every(({ answer }) => answer !== "failed"));
 
 const { id = "" } = await ok(client.POST("/v1/leases", { body: { ttl_ms: 60000, prefix: "lock/job/" } }));
-check((await ok(client.POST("/v1/locks/{name}", { params: { path: { name: "job" } }, body: { lease: id } }))).held);
+const { hold = "" } = await ok(client.POST("/v1/locks/{name}", { params: { path: { name: "job" } }, body: { lease: id } }));
+const held = { params: { path: { hold } } };
+check((await ok(client.GET("/v1/holds/{hold}", held))).held && (await ok(client.PUT("/v1/holds/{hold}", held))).held);
+check((await ok(client.POST("/v1/renewals", { body: { holds: [hold] } }))).lost.length === 0);
 const lease = { params: { path: { id } } };
 check((await ok(client.PUT("/v1/leases/{id}", lease))).ttl_ms === 60000 && (await ok(client.GET("/v1/leases/{id}", lease))).key_count === 1);
 check((await ok(client.GET("/v1/leases"))).leases.length === 1 && (await ok(client.DELETE("/v1/leases/{id}", lease))).key_count === 1);
+check(!(await ok(client.DELETE("/v1/holds/{hold}", held))).held);
 
 const stream = await ok(client.GET("/v1/watch", { params: { query: { key: path.key, after: String(version - 1) } }, parseAs: "stream" }));
 const events = stream!.pipeThrough(new TextDecoderStream()).getReader();

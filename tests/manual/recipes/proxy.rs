@@ -2,6 +2,7 @@
 
 use super::page;
 use crate::support::background::Background;
+use crate::support::channel::{Channel, call};
 use crate::support::http::Request;
 use crate::support::ports::Ports;
 use crate::support::process::Process;
@@ -155,7 +156,8 @@ fn behind_nginx_no_write_runs_twice_or_is_wrongly_reported_as_not_done() {
     let large = "x".repeat(2 << 20);
     assert_eq!(outcome(send(address, "PUT /v1/keys/http://x%2F..%2Fy", &[], &large)), Outcome::Done);
     read_to(r#""key":"http://x/../y""#, &mut watch);
-    assert!(send(address, "GET /v1/keys/http://x%2F..%2Fy?raw", &[], "") == (200, large));
+    assert!(send(address, "GET /v1/keys/http://x%2F..%2Fy?raw", &[], "") == (200, large.clone()));
+    assert!(Channel::open(address).run(&call("GET /v1/keys/", "http://x/../y", "")).item().1 == large);
 
     let writes = Arc::new(Mutex::new(Vec::new()));
     let start_writer = |(writer, kind): (usize, Kind)| {

@@ -79,7 +79,7 @@ enum Errand {
     Renew,
     /// Gives up the place, and the request ends without the lock.
     Leave,
-    /// Removes the place that a repeated request has taken, although its lease had this seat already.
+    /// Removes the place that a repeated request has taken, although its lease had the lock already.
     Tidy(HeldLock, Bytes),
 }
 
@@ -181,6 +181,12 @@ impl Call for Acquire {
     /// A user who may not use the queue competes for the lock without queueing. Any other failure ends the request,
     /// because another node may do better.
     fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
+        if code == Code::Forbidden
+            && let Some(Errand::Tidy(lock, owner)) = &self.errand
+        {
+            return Ok(self.respond(Some((lock.clone(), owner))));
+        }
+
         let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new(), reason: None });
         if let Some(claim) = &mut self.claim
             && code == Code::Forbidden
@@ -266,8 +272,8 @@ impl Acquire {
 
         let has_place = claim.ticket().is_some();
         Ok(match claim.next(now) {
-            // The transaction that takes a seat also leaves the queue. One that only finds the seat does not.
-            Step::Done(hold) if self.wanted.holders > 1 && has_place && !self.has_created => {
+            // The transaction that takes the lock also leaves the queue. One that only finds it taken does not.
+            Step::Done(hold) if !self.has_created => {
                 self.errand = Some(Errand::Tidy(self.held(hold.seat(), hold.token()), hold.value().clone()));
                 CallStep::txn(Txn::of(Action::del(lease::id(self.queue_prefix(), self.claim_id()))))
             }

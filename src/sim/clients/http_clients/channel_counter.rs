@@ -24,6 +24,8 @@ const CHANGE: u8 = 2;
 pub(super) struct ChannelCounter {
     key: String,
     seen: u64,
+    /// What it had seen when the operation began.
+    seen_before: u64,
     possible: u64,
     /// The client id and the last number of its writes.
     writer: (u128, u64),
@@ -58,6 +60,7 @@ impl Dialogue for ChannelCounter {
         self.is_writing = rng.u8(..4) > 0;
         self.is_in_doubt = false;
         self.name = None;
+        self.seen_before = self.seen;
     }
 
     fn on_connected(&mut self) {
@@ -145,6 +148,7 @@ impl ChannelCounter {
         ChannelCounter {
             key: format!("{KEY_PREFIX}-http/{name}"),
             seen: 0,
+            seen_before: 0,
             possible: 0,
             writer: (rng.u128(1..), FIRST_CHANNEL_NUMBER),
             name: None,
@@ -220,7 +224,7 @@ impl ChannelCounter {
             200 => {
                 let body: Value = serde_json::from_slice(body).expect("a transaction has JSON");
                 // The racing read, or one since an earlier attempt, may have seen this write already.
-                self.see(body["answers"][0]["number"].as_u64().unwrap_or(0), self.seen.max(1))?;
+                self.see(body["answers"][0]["number"].as_u64().unwrap_or(0), self.seen_before + 1)?;
                 self.marks.push(if self.is_in_doubt { "channel writes found out" } else { "channel writes" });
                 Ok(Verdict::Served)
             }
