@@ -227,7 +227,7 @@ class Link(contextlib.ExitStack):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (data := source.recv(1 << 16)) and not self.is_cut:
-                if is_reply and self.replies_to_lose and data.startswith(b"HTTP/1.1 %d" % self.status_to_lose):
+                if is_reply and self.replies_to_lose and status_of(data) == self.status_to_lose:
                     self.is_cut = self.cuts_after_loss
                     self.replies_to_lose -= 1
                     break
@@ -272,6 +272,11 @@ class FarLink(Link):
             for due, data in iter(packets.get, None):
                 time.sleep(max(0, due - time.monotonic()))
                 target.sendall(data)
+
+
+def status_of(data):
+    """The status of the ANSWER frame with which these bytes of a channel begin, or None."""
+    return int.from_bytes(data[20:22]) if data[8:9] == b"\x33" else None
 
 
 def has_ended(connection):
