@@ -1,4 +1,4 @@
-"""A client for Synod's HTTP API: keys, transactions, watches, leases and locks. Begin with `Client`."""
+"""A client for Synod: keys, transactions, watches, leases and locks. Begin with `Client`."""
 
 from ._client import Client, Lease, Lock
 from ._data import Answer, Change, Entry, Event, Holder, If, Op, Snapshot, TxnResult, to_bytes

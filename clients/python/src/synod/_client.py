@@ -8,9 +8,9 @@ from typing import Self
 from ._data import Entry, Event, Holder, If, Op, Snapshot, TxnResult
 from ._errors import LockHeldError, SynodError
 from ._keys import Keys, Listing
-from ._lease import BaseLease, Keeper, new_lease
-from ._lock import acquire
-from ._runtime import CLEANUP_SECONDS_MAX
+from ._lease import BaseLease, BaseLock
+from ._lock import Claim
+from ._renewals import new_lease
 from ._settings import Settings
 from ._threads import ThreadRuntime, run
 from ._transport import Transport
@@ -21,7 +21,7 @@ class Client:
     """A client of one cluster. Threads may share it. It connects at its first request. All times are in seconds.
 
     Args:
-        urls: The addresses of the nodes' HTTP API. The default is `SYNOD_URLS`, or the local cluster.
+        urls: The addresses of the nodes. The default is `SYNOD_URLS`, or `SYNOD_ENDPOINTS`, or the local cluster.
         secret: A user's secret. The default is `SYNOD_SECRET`, or the content of `SYNOD_SECRET_FILE`.
         tls: For `https://`. The default uses `SYNOD_TLS_CA`, `SYNOD_TLS_CERT` and `SYNOD_TLS_KEY`.
         timeout: How long an operation is retried, at most 55.
@@ -29,7 +29,7 @@ class Client:
         on_retry: Gets each failure after which the client tries another node. It must not block or raise.
         calls_max: How many calls run at once. Further ones wait for their turn.
         turn_timeout: How long a call may wait for its turn. By default, it waits while other calls get answers.
-        cluster_id: The only cluster to use. The default is `SYNOD_CLUSTER_ID`, or else the first cluster that answers.
+        cluster_id: The only cluster to use. The default is `SYNOD_CLUSTER_ID`, or else the one that `urls` lead to.
 
     A forked child may use its parent's client, and gets connections of its own. Locks and leases stay with the parent:
     in the child, `held` is false, and releasing them does nothing.
@@ -52,12 +52,13 @@ class Client:
         self._transport = Transport(settings, ThreadRuntime)
         self._keys = Keys(self._transport)
 
-    def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
+    def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
 
+        With `stale`, a node answers from its own copy. That works without a majority, but the result may be old.
         It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
         """
-        return run(self._keys.get(key, at=at))
+        return run(self._keys.get(key, at=at, stale=stale))
 
     def put(self, key: str | bytes, value: str | bytes, *, ttl: float | None = None, lease: str | None = None) -> int:
         """Writes a key, and returns its new version. It expires after `ttl`, or with the lease whose id is `lease`."""
@@ -100,15 +101,26 @@ class Client:
         """Counts the keys with a prefix, now or at the revision `at`."""
         return run(self._keys.count(prefix, at=at))
 
-    def list(self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None) -> Iterator[Entry]:
+    def list(
+        self,
+        prefix: str | bytes = "",
+        *,
+        limit: int | None = None,
+        at: int | None = None,
+        keys_only: bool = False,
+        stale: bool = False,
+    ) -> Iterator[Entry]:
         """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`.
 
         It reads each page when the loop needs it. Later pages come from the nodes' history, so a long list can raise
         `CompactedError` if many keys change meanwhile. Use `delete_prefix` instead of deleting inside the loop.
+
+        With `keys_only`, an entry has only its key and revision. `stale` is as for `get`, and the pages of such a list
+        may show different revisions.
         """
-        listing = Listing(self._transport, prefix, limit, at)
-        while entry := run(listing.next()):
-            yield entry
+        listing = Listing(self._transport, prefix, limit, at, keys_only, stale)
+        while page := run(listing.next_page()):
+            yield from page
 
     def watch(
         self, key: str | bytes, *, prefix: bool = False, after: int | None = None, initial: bool = False
@@ -124,13 +136,16 @@ class Client:
             while event := run(watch.next()):
                 yield event
 
-    def follow(self, prefix: str | bytes) -> Generator[Snapshot]:
+    def follow(self, prefix: str | bytes, *, stale: bool = False) -> Generator[Snapshot]:
         """Yields a copy of the keys with a prefix, now and after each change, until the client is closed.
 
         Each copy shows one revision. A slow loop skips outdated copies. If no node has the next change any more, it
         reads the keys again. For many keys that change often, `watch` with `initial` saves the copies.
+
+        With `stale`, it yields one node's own copy if no majority has answered within `attempt_timeout`. That first
+        copy has `is_stale`, and may be old.
         """
-        with contextlib.closing(Follower(self._transport, prefix)) as follower:
+        with contextlib.closing(Follower(self._transport, prefix, stale)) as follower:
             while (snapshot := run(follower.next())) is not None:
                 yield snapshot
 
@@ -139,7 +154,14 @@ class Client:
         return Lease(run(new_lease(self._transport, prefix, ttl)))
 
     def lock(
-        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = True
+        self,
+        name: str,
+        *,
+        ttl: float = 10,
+        holder: str | None = None,
+        wait: float | None = None,
+        strict: bool = True,
+        holders: int = 1,
     ) -> Lock:
         """Waits in a lock's queue, through any outage, and returns the held lock.
 
@@ -147,13 +169,16 @@ class Client:
         `ttl` is at least 3. `holder` tells people who has the lock, and is the host name by default.
         To tell the processes of a host apart, pass something like `f"{socket.gethostname()},pid={os.getpid()}"`.
         If the lock is lost, the end of a `with` block or `release` raises `LockLostError`, unless `strict` is false.
+        Up to `holders` callers hold the lock at once, each in its own `seat`. All must pass the same number.
         """
-        return Lock(*run(acquire(self._transport, name, ttl, holder, wait, strict)))
+        return Lock(run(Claim(self._transport, name, ttl, holder, wait, holders).acquire(strict)))
 
-    def try_lock(self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = True) -> Lock | None:
+    def try_lock(
+        self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = True, holders: int = 1
+    ) -> Lock | None:
         """Like `lock`, but returns None at once if the lock is taken."""
         with contextlib.suppress(LockHeldError):
-            return self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict)
+            return self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict, holders=holders)
         return None
 
     def lock_holder(self, name: str) -> Holder | None:
@@ -166,8 +191,6 @@ class Client:
         Callers that wait for a lock leave its queue at once.
         """
         run(self._transport.close())
-        # The process may end next, and with it the threads that are leaving the queues of locks.
-        self._transport.lines().block_until_empty(CLEANUP_SECONDS_MAX)
 
     def __enter__(self) -> Self:
         return self
@@ -181,22 +204,18 @@ class Lease(BaseLease):
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
-        return run(self._keeper.show_loss(timeout))
+        return run(self._hold.wait_lost(timeout))
 
     def release(self) -> None:
         """Revokes the lease, which deletes its keys. If the cluster cannot be reached, the lease expires instead."""
-        run(self._keeper.release())
+        run(self._hold.release())
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        run(self._keeper.leave_block(exception[1] if exception else None))
+        run(self._hold.leave_block(exception[1] if exception else None))
 
 
-class Lock(Lease):
+class Lock(Lease, BaseLock):
     """A lock that is held. Its `token` is larger than that of every earlier holder."""
-
-    def __init__(self, keeper: Keeper, token: int) -> None:
-        super().__init__(keeper)
-        self.token = token

@@ -124,7 +124,7 @@ class Op:
         return Op({"op": "append", **field("key", key), **field("value", value)})
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class Entry:
     """A key that was read."""
 
@@ -138,7 +138,19 @@ class Entry:
     revision: int
     """The store's revision at the read. A watch after it reports every later change."""
     type: str = "string"
-    """`string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or `stream`."""
+    """`string`, or a Redis collection's type: `hash`, `list`, `set`, `zset` or `stream`. Empty with `keys_only`."""
+
+    def __init__(
+        self, key: str, value: str, version: int, ttl: float | None, revision: int, type: str = "string"
+    ) -> None:
+        # The generated method of a frozen class would take most of the time of a long list.
+        fields = self.__dict__
+        fields["key"] = key
+        fields["value"] = value
+        fields["version"] = version
+        fields["ttl"] = ttl
+        fields["revision"] = revision
+        fields["type"] = type
 
 
 @dataclass(frozen=True)
@@ -196,33 +208,18 @@ class Event:
 class Snapshot(dict[str, str]):
     """The keys with a prefix and their values, as they were at `revision`."""
 
-    def __init__(self, values: dict[str, str], revision: int, collections: dict[str, str] | None = None) -> None:
+    def __init__(
+        self, values: dict[str, str], revision: int, collections: dict[str, str] | None = None, is_stale: bool = False
+    ) -> None:
         super().__init__(values)
         self.revision = revision
         self.collections = dict(collections or {})
         """The type of each key that holds a Redis collection. The value of such a key is empty."""
-
-
-def type_of(json: Json) -> str:
-    """Events and the answers of transactions do not name the type of a string."""
-    return json.get("type") or "string"
-
-
-def entry_of(json: Json, revision: int) -> Entry:
-    ttl = json["ttl_ms"] / 1000 if "ttl_ms" in json else None
-    return Entry(text_of(json, "key"), text_of(json, "value"), json["version"], ttl, revision, type_of(json))
+        self.is_stale = is_stale
+        """No majority has confirmed this copy, so it may be old. Only `follow` with `stale` yields one."""
 
 
 def answer_of(json: Json) -> Answer:
     found = json["answer"] not in ("not_found", "failed")
     number = json.get("number") or json.get("length", 0)
     return Answer(found, text_of(json, "value"), json.get("version", 0), number, json.get("error"))
-
-
-def changes_of(json: Json) -> list[Change]:
-    return [
-        Change(text_of(change, "key"), text_of(change, "value"), type_of(change))
-        if change["change"] == "put"
-        else Change(text_of(change, "key"), None)
-        for change in json.get("changes", [])
-    ]

@@ -4,14 +4,15 @@ import math
 from collections.abc import Iterable
 
 from . import _data as data
-from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape
+from ._codec import DELETE, GET, POST, PUT, encode_json, item_of, page_of
+from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape, to_bytes
 from ._errors import NotDoneError, UnknownOutcomeError
 from ._transport import Request, Transport
 
-PAGE_KEYS = 1000
-DELETES_PER_TXN = 500
-# How a node of 0.14.0, and a newer one before `synod finish-upgrade`, refuse to delete a prefix in one write.
-BEFORE_PREFIX_DELETES = ("bad_request", "not_supported")
+KEYS = b"/v1/keys/"
+# The first page of a list is short, because many loops end early.
+FIRST_PAGE_KEYS = 1000
+PAGE_KEYS = 10_000
 KEY_WRITES = ("put", "delete", "expire", "incr", "append")
 
 
@@ -19,57 +20,42 @@ class Keys:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
 
-    async def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
+    async def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
 
+        With `stale`, a node answers from its own copy. That works without a majority, but the result may be old.
         It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
         """
-        found = await find(self._transport, key, at)
-        return data.entry_of(found, found["revision"]) if found else None
+        found = await find(self._transport, key, at, stale)
+        return found[0] if found else None
 
     async def put(
         self, key: str | bytes, value: str | bytes, *, ttl: float | None = None, lease: str | None = None
     ) -> int:
         """Writes a key, and returns its new version. It expires after `ttl`, or with the lease whose id is `lease`."""
-        return int((await self._write(Op.put(key, value, ttl=ttl, lease=lease)))["revision"])
+        path = KEYS if ttl is None and lease is None else path_of_put(ttl, lease, None)
+        reply = await self._transport.send(Request(PUT, path, to_bytes(key), to_bytes(value), True))
+        return int.from_bytes(reply.body)
 
     async def compare_and_set(
         self, key: str | bytes, value: str | bytes, *, version: int, ttl: float | None = None, lease: str | None = None
     ) -> int | None:
         """Like `put`, but only if the key has this version, where 0 means absent. Otherwise it returns None."""
-        reply = await self._write(Op.put(key, value, ttl=ttl, lease=lease), If.version(key, version))
-        return int(reply["revision"]) if reply["held"] else None
+        request = Request(PUT, path_of_put(ttl, lease, str(version)), to_bytes(key), to_bytes(value), once=True)
+        body = await answer_unless(self._transport, request, "precondition_failed")
+        return None if body is None else int.from_bytes(body)
 
     async def delete(self, key: str | bytes) -> bool:
         """Deletes a key, and returns whether it existed."""
-        return (await self._answer(Op.delete(key))).found
+        request = Request(DELETE, KEYS, to_bytes(key), once=True)
+        return await answer_unless(self._transport, request, "not_found") is not None
 
     async def delete_prefix(self, prefix: str | bytes) -> int:
         """Atomically deletes all keys with a prefix, and returns their number. The prefix must not be empty."""
-        if not data.to_bytes(prefix):
+        if not to_bytes(prefix):
             raise NotDoneError("bad_request", "an empty prefix would delete every key")
-        try:
-            reply = await self._transport.send(Request("DELETE", "/v1/keys?prefix=" + escape(prefix), once=True))
-        except NotDoneError as error:
-            if error.code not in BEFORE_PREFIX_DELETES:
-                raise
-        else:
-            return int(reply.json["count"])
-        return await self._delete_pages(prefix)
-
-    async def _delete_pages(self, prefix: str | bytes) -> int:
-        """For a cluster of protocol version 8, where an abandoned `DELETE` could go on after a retry has returned."""
-        pages = Pages(self._transport, prefix, None, is_one_revision=False)
-        count = 0
-        try:
-            while page := await pages.next(f"keys_only&limit={DELETES_PER_TXN}"):
-                if deletes := [Op.delete(data.text_of(entry, "key")) for entry in page["entries"]]:
-                    count += sum(answer.found for answer in (await self.txn(then=deletes)).answers)
-        except NotDoneError as error:
-            if count:
-                raise UnknownOutcomeError(error.code, f"only {count} keys are deleted: {error.message}") from error
-            raise
-        return count
+        reply = await self._transport.send(Request(DELETE, path_of_prefix(prefix).encode(), once=True))
+        return int(reply.json()["count"])
 
     async def expire(self, key: str | bytes, ttl: float) -> bool:
         """Gives a key a TTL instead of its old TTL or lease, and returns whether the key exists."""
@@ -94,35 +80,33 @@ class Keys:
 
     async def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:
         """Counts the keys with a prefix, now or at the revision `at`."""
-        pages = Pages(self._transport, prefix, at, is_one_revision=False)
+        path = path_of_prefix(prefix, "count_only", *read_options(at, False))
+        start = ""
         count = 0
-        while page := await pages.next("count_only"):
-            count += page["count"]
-        return count
+        while True:
+            page = (await self._transport.send(Request(GET, (path + start).encode()))).json()
+            count += int(page["count"])
+            if not (following := data.text_of(page, "next")):
+                return count
+            start = "&start=" + escape(following)
 
     async def lock_holder(self, name: str) -> Holder | None:
         """Tells who holds a lock. Returns None if it is free."""
         found = await find(self._transport, "lock/" + name)
-        return Holder(data.text_of(found, "value").rsplit(",id=", 1)[0], found["created"]) if found else None
-
-    async def _write(self, op: Op, condition: If | None = None) -> Json:
-        return await self._transact({"if": [condition.json], "then": [op.json]} if condition else {"then": [op.json]})
+        return Holder(found[0].value.rsplit(",id=", 1)[0], found[1]) if found else None
 
     async def _transact(self, body: Json) -> Json:
-        reply = (await self._transport.send(Request("POST", "/v1/txn", body, once=True))).json
+        request = Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True)
+        reply = (await self._transport.send(request)).json()
         raise_failed_write(body, reply)
         return reply
 
     async def _answer(self, op: Op) -> Answer:
-        return data.answer_of((await self._write(op))["answers"][0])
+        return data.answer_of((await self._transact({"then": [op.json]}))["answers"][0])
 
 
 def raise_failed_write(body: Json, reply: Json) -> None:
-    if "index" in reply:
-        kind = NotDoneError if reply["outcome"] == "not_done" else UnknownOutcomeError
-        raise kind(reply["error"], reply["message"])
-
-    # A node of 0.14.0 reports a lone failed write with status 200. Anything else promises no rollback.
+    # A cluster of protocol version 8 reports a lone failed write with status 200. Anything else promises no rollback.
     branch = "then" if reply["held"] else "else"
     for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
         if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
@@ -130,67 +114,91 @@ def raise_failed_write(body: Json, reply: Json) -> None:
             raise kind(answer["error"], f"{branch}[{index}] ({action['op']}) failed")
 
 
+def path_of_put(ttl: float | None, lease: str | None, version: str | None) -> bytes:
+    options = {"ttl_ms": None if ttl is None else str(data.milliseconds(ttl)), "lease": lease, "if_version": version}
+    query = "&".join(f"{name}={escape(value)}" for name, value in options.items() if value is not None)
+    return KEYS + b"?" + query.encode()
+
+
+def path_of_prefix(prefix: str | bytes, *options: str) -> str:
+    return "&".join(["/v1/keys?prefix=" + escape(prefix), *options])
+
+
+def read_options(at: int | None, is_stale: bool) -> list[str]:
+    options = [] if at is None else [f"at={data.whole_number('at', at, 0)}"]
+    return [*options, "stale"] if is_stale else options
+
+
+async def answer_unless(transport: Transport, request: Request, code: str) -> bytes | None:
+    """None: the answer is the error with this code."""
+    try:
+        return (await transport.send(request)).body
+    except NotDoneError as error:
+        if error.code != code:
+            raise
+        return None
+
+
 async def find(
-    transport: Transport, key: str | bytes, at: int | None = None, replaces: Request | None = None
-) -> Json | None:
+    transport: Transport,
+    key: str | bytes,
+    at: int | None = None,
+    is_stale: bool = False,
+    replaces: Request | None = None,
+) -> tuple[Entry, int] | None:
+    """A key's entry, and the revision at which the key was created."""
     if not key:
         raise NotDoneError("bad_request", "a key must not be empty")
-    query = "" if at is None else f"?at={data.whole_number('at', at, 0)}"
-    try:
-        found = (await transport.send(Request("GET", f"/v1/keys/{escape(key)}{query}", replaces=replaces))).json
-    except NotDoneError as error:
-        if error.code == "not_found":
-            return None
-        raise
-
-    # A collection has an empty value, and a program that wrote that back would destroy it.
-    if (kind := data.type_of(found)) != "string":
-        raise NotDoneError("wrong_type", f"the key {key!r} holds a Redis {kind}, and not a string")
-    return found
-
-
-class Pages:
-    """The pages of the keys with a prefix."""
-
-    def __init__(self, transport: Transport, prefix: str | bytes, at: int | None, *, is_one_revision: bool) -> None:
-        self.at = None if at is None else data.whole_number("at", at, 0)
-        self._transport = transport
-        self._path = "/v1/keys?prefix=" + escape(prefix)
-        self._is_one_revision = is_one_revision
-        self._start: str | None = ""  # None: the last page was read
-
-    async def next(self, query: str) -> Json | None:
-        if self._start is None:
-            return None
-        if self._start:
-            query += "&start=" + escape(self._start)
-        if self.at is not None:
-            query += f"&at={self.at}"
-        page = (await self._transport.send(Request("GET", f"{self._path}&{query}"))).json
-        self._start = data.text_of(page, "next") or None
-        if self._is_one_revision and self.at is None:
-            self.at = page["revision"]
-        return page
+    path = KEYS if at is None and not is_stale else KEYS + b"?" + "&".join(read_options(at, is_stale)).encode()
+    request = Request(GET, path, to_bytes(key), replaces=replaces)
+    body = await answer_unless(transport, request, "not_found")
+    return None if body is None else item_of(request.subject, body)
 
 
 class Listing:
     """The position of a call of `list`."""
 
-    def __init__(self, transport: Transport, prefix: str | bytes, limit: int | None, at: int | None) -> None:
-        self._pages = Pages(transport, prefix, at, is_one_revision=True)
+    def __init__(
+        self,
+        transport: Transport,
+        prefix: str | bytes,
+        limit: int | None,
+        at: int | None,
+        keys_only: bool = False,
+        is_stale: bool = False,
+    ) -> None:
+        self.unread: list[Entry] = []
+        """The rest of the page that `next` has read, with the next entry last."""
+        self.revision = 0
+        self._transport = transport
+        self._path = path_of_prefix(prefix, *read_options(at, is_stale), *(["keys_only"] if keys_only else []))
+        self._keys_only = keys_only
+        self._pins_revision = at is None and not is_stale  # a stale read cannot name a revision
         self._left = math.inf if limit is None else data.whole_number("limit", limit, 1)
-        self._unread: list[Json] = []  # the next entry last
+        self._start: bytes | None = b""  # None: the last page was read
+
+    async def next_page(self) -> list[Entry]:
+        """It is empty only at the end."""
+        entries: list[Entry] = []
+        while not entries and self._start is not None and self._left > 0:
+            path = f"{self._path}&limit={min(self._left, PAGE_KEYS if self._start else FIRST_PAGE_KEYS)}"
+            if self._start:
+                path += "&start=" + escape(self._start) + (f"&at={self.revision}" if self._pins_revision else "")
+
+            reply = await self._transport.send(Request(GET, path.encode()))
+            entries, revision, following = page_of(reply.body, self._keys_only)
+            self.revision = self.revision if self._start else revision
+            self._start = following or None
+            self._left -= len(entries)
+        return entries
 
     async def next(self) -> Entry | None:
-        while not self._unread:
-            if self._left <= 0 or not (page := await self._pages.next(f"limit={min(self._left, PAGE_KEYS)}")):
-                return None
-            self._unread = page["entries"][::-1]
-            self._left -= len(self._unread)
-        return data.entry_of(self._unread.pop(), self._pages.at or 0)
+        if not self.unread:
+            self.unread += reversed(await self.next_page())
+        return self.unread.pop() if self.unread else None
 
     def must_open(self) -> bool:
         return False
 
     def close(self) -> None:
-        """A list has no connection between its pages."""
+        self.unread.clear()

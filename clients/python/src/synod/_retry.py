@@ -1,17 +1,14 @@
 """The rule for retries, without I/O. `clients/tests/retries.json` has its cases, for every language."""
 
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
 
 # A cancellation counts against a node that has been silent for so many seconds. Callers with short deadlines must get
 # away from a dead node, but a program also cancels calls that a healthy node is about to answer.
 SILENCE_MIN = 0.25
-# These refusals can come from one node's own files or address, so they are final only when every node has refused.
-MISCONFIGURED = ("tls", "unauthorized", "wrong_cluster")
-
-Form = Literal["plain", "ticketed", "fetch"]
-"""What an attempt sends: the request, the request with a ticket, or an empty transaction that fetches a ticket."""
+# These refusals can come from one node's own files, address or release, so they are final only when all have refused.
+MISCONFIGURED = ("tls", "unauthorized", "wrong_cluster", "old_node")
 
 
 class State(NamedTuple):
@@ -20,9 +17,9 @@ class State(NamedTuple):
     nodes: int
     node: int
     is_write: bool
-    form: Form
-    has_fetched: bool = False
     may_have_run: bool = False
+    settles: bool = False
+    """An attempt asks whether the write has run, instead of repeating it."""
     failures: int = 0
     timeouts: int = 0
     refused: frozenset[int] = frozenset()
@@ -44,7 +41,7 @@ class State(NamedTuple):
 
         # Watches and locks retry an outage for ever, so a node that is down must not hide a wrong secret or cluster.
         is_refused_by_all = self.refused and self.failures >= self.nodes and not self.is_accepted
-        if is_refused_by_all and error.code in ("unauthorized", "wrong_cluster"):
+        if is_refused_by_all and error.code in MISCONFIGURED and error.code != "tls":
             return NotDoneError(error.code, error.message)
         return error
 
@@ -52,11 +49,11 @@ class State(NamedTuple):
 class Result(NamedTuple):
     """An attempt that has not completed its call."""
 
-    error: SynodError | None
-    """None: a fetch was answered."""
-    has_ticket: bool = False
+    error: SynodError
+    is_closing: bool = False
+    """The last quarter of the call's time has begun."""
     is_late: bool = False
-    """The call's deadline has passed."""
+    """The call's deadline has cut the attempt short."""
     is_cancelled: bool = False
     silence: float = 0
     """The seconds since the node's first unanswered attempt began."""
@@ -72,38 +69,39 @@ class Step(NamedTuple):
 
 def next_step(state: State, result: Result) -> Step:
     error = result.error
-    if error is None:
-        return Step(state._replace(form="ticketed" if result.has_ticket else "plain"))
     if isinstance(error, UnknownOutcomeError):
-        state = state._replace(may_have_run=state.is_write and state.form != "fetch")
+        state = state._replace(may_have_run=state.is_write)
         error = transient(error)
     if result.is_cancelled:
         return Step(state._replace(error=error), is_final=True, leaves=result.silence >= SILENCE_MIN)
 
-    # To the cluster, a write in another form is another write. So the form changes only while no copy may have run.
-    if error.code == "bad_request" and state.form == "ticketed":  # the ticket may be too old
-        if not state.may_have_run:
-            return Step(state._replace(form="plain"))
-        error = transient(error)
-    may_fetch = state.is_write and state.form == "plain" and not (state.has_fetched or state.may_have_run)
-    if error.code == "busy" and may_fetch:  # the space for idempotency keys may be full
-        return Step(state._replace(form="fetch", has_fetched=True, error=error))
+    if error.code == "never_ran":  # and no copy of the write can run any more
+        return Step(state._replace(may_have_run=False), is_final=True)
 
     if not isinstance(error, UnavailableError):
         state = state._replace(refused=state.refused | {state.node})
         if error.code not in ("compacted", *MISCONFIGURED) or len(state.refused) == state.nodes:
-            return Step(state._replace(error=error), is_final=True)
-    return move_on(state, transient(error) if error.code in MISCONFIGURED else error, result.is_late)
+            return refuse(state, error)
+    return move_on(state, transient(error) if error.code in MISCONFIGURED else error, result)
 
 
-def move_on(state: State, error: SynodError, is_late: bool) -> Step:
+def refuse(state: State, error: SynodError) -> Step:
+    """A refusal speaks only for its own attempt, so a write in doubt is settled before its call ends."""
+    if state.settles:
+        return Step(state, is_final=True)
+    return Step(state._replace(error=error, settles=state.may_have_run), is_final=not state.may_have_run)
+
+
+def move_on(state: State, error: SynodError, result: Result) -> Step:
     is_timeout = error.code == "timeout"
     if error.code not in ("network", "timeout", *MISCONFIGURED):
         state = state._replace(is_accepted=True)
-    if state.error and explains_better(state.error, error, is_late):
+    if state.error and (state.settles or explains_better(state.error, error, result.is_late)):
         error = state.error
     node = (state.node + 1) % state.nodes
     state = state._replace(node=node, failures=state.failures + 1, timeouts=state.timeouts + is_timeout, error=error)
+    if state.may_have_run and result.is_closing:
+        state = state._replace(settles=True)
     rounds, rest = divmod(state.failures, state.nodes)
     return Step(state, leaves=True, pause=0 if rest else min(0.05 * rounds, 0.5))
 

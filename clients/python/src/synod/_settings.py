@@ -1,5 +1,6 @@
 """A client's options, with their defaults from the environment."""
 
+import base64
 import contextlib
 import inspect
 import math
@@ -12,17 +13,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from ._binding import Binding
 from ._data import whole_number
 from ._errors import SynodError
 
 DEFAULT_URLS = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
-# The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
+# The name of a write is valid for at most 60 s.
 TIMEOUT_MAX = 55.0
 
 
 class Node:
-    """The address of a node's HTTP API."""
+    """The address of a node's API port or main port."""
 
     def __init__(self, url: str) -> None:
         if not isinstance(url, str):
@@ -45,6 +45,8 @@ class Node:
 class Credentials:
     headers: str
     tls: ssl.SSLContext | None
+    node_name: str | None = None
+    """The pattern for the URI in a node's certificate, if that is checked instead of the host name."""
 
 
 class Settings:
@@ -65,8 +67,9 @@ class Settings:
         if on_retry and (not callable(on_retry) or inspect.iscoroutinefunction(on_retry)):
             warnings.warn("on_retry is ignored: it must be an ordinary function, which is not awaited", stacklevel=3)
             on_retry = None
+        self._uses_endpoints = urls is None and not os.environ.get("SYNOD_URLS")
         if urls is None:
-            urls = os.environ.get("SYNOD_URLS") or DEFAULT_URLS
+            urls = os.environ.get("SYNOD_URLS") or urls_of_endpoints(tls) or DEFAULT_URLS
         self.nodes = [Node(url) for url in (urls.split(",") if isinstance(urls, str) else urls)]
         if not self.nodes:
             raise ValueError("the list of URLs is empty")
@@ -81,7 +84,8 @@ class Settings:
         self.on_retry = on_retry
         self.calls_max = whole_number("calls_max", calls_max, 1)
         self.turn_timeout = turn_timeout or math.inf
-        self.binding = Binding(cluster_id)
+        self.cluster = pin_of(cluster_id)
+        """The cluster that the client stays with. Without a pin, it is empty until the first channel is open."""
 
         self._secret = (os.environ.get("SYNOD_SECRET") or None) if secret is None else secret
         self._secret_file = file_of("SYNOD_SECRET_FILE") if self._secret is None else None
@@ -117,7 +121,41 @@ class Settings:
             if secret and not node.has_tls and node.host not in ("localhost", "127.0.0.1", "::1"):
                 raise ValueError(f"{node.url} would get the secret unencrypted: use https://")
         headers = f"Authorization: Bearer {secret}\r\n" if secret else ""
-        return Credentials(headers, load_tls(*self._tls_files) if self._tls_files else self._tls)
+        if not self._tls_files:
+            return Credentials(headers, self._tls)
+
+        context = load_tls(*self._tls_files)
+        if not self._uses_endpoints:
+            return Credentials(headers, context)
+        context.check_hostname = False
+        return Credentials(headers, context, node_name_pattern(self._tls_files[1]))
+
+
+def pin_of(pin: str | None) -> str:
+    if pin is None:
+        # A command such as `synod lock` passes on the cluster that it has found, but `SYNOD_URLS` may name another.
+        pin = os.environ.get("SYNOD_CLUSTER_ID", "")
+        pin = "" if os.environ.get("SYNOD_CLUSTER_FOUND", "").startswith(pin + "@") else pin
+    if pin and not re.fullmatch(r"[0-9a-fA-F]{16}", pin):
+        raise ValueError(f"cluster_id or SYNOD_CLUSTER_ID is {pin!r}, not the 16 hex digits of `synod status`")
+    return pin.lower()
+
+
+def urls_of_endpoints(tls: ssl.SSLContext | None) -> list[str]:
+    """A node's main port accepts channels too."""
+    scheme = "https" if hasattr(tls, "wrap_socket") or os.environ.get("SYNOD_TLS_CA") else "http"
+    endpoints = [it.strip() for it in os.environ.get("SYNOD_ENDPOINTS", "").split(",") if it.strip()]
+    for endpoint in endpoints:
+        if not re.fullmatch(r"[^/@\s]+:\d+", endpoint):
+            raise ValueError(f"SYNOD_ENDPOINTS has {endpoint!r}, which is not an address such as db1:7001")
+    return [f"{scheme}://{endpoint}" for endpoint in endpoints]
+
+
+def node_name_pattern(certificate: Path | None) -> str:
+    """As for `synod`, a node must belong to the cluster that the client's own certificate names."""
+    pem = re.search(rb"BEGIN CERTIFICATE-----([^-]*)", certificate.read_bytes()) if certificate else None
+    own = re.search(rb"synod://([\w.~%-]+)/", base64.b64decode(pem[1])) if pem else None
+    return rf"synod://{re.escape(own[1].decode()) if own else '[^/]+'}/node/\d+"
 
 
 def file_of(variable: str) -> Path | None:

@@ -1,16 +1,21 @@
-"""The runtime of the blocking client: threads and a pool of connections. Its coroutines block, and never suspend."""
+"""The runtime of the blocking client. Its coroutines block, and never suspend."""
 
-import ssl
+import contextlib
+import socket
 import threading
 import time
-from collections.abc import Coroutine
+from collections import deque
+from collections.abc import Callable, Coroutine
+from queue import Empty, SimpleQueue
 from typing import Any
 
-from ._http import Connection, Response
-from ._pool import Pool
-from ._runtime import Job, Message, NotSentError
-from ._settings import Node
-from ._wire import encode
+from ._channel import ENDED, PING_FRAME, READ_BYTES, Call, Channel, Failure, is_ready
+from ._dial import Link
+from ._runtime import Job
+
+# A thread that waits until it can write looks for its answer so often, since a refusal can come early.
+WRITE_SLICE_SECONDS = 0.05
+INTERRUPTED = Failure("network", "an exception has interrupted the connection's thread")
 
 
 def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
@@ -24,9 +29,124 @@ def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 def start(job: Job) -> threading.Thread:
-    thread = threading.Thread(target=run, args=[job], name="synod-lease", daemon=True)
+    thread = threading.Thread(target=run, args=[job], name="synod", daemon=True)
     thread.start()
     return thread
+
+
+class ThreadChannel(Channel):
+    """A caller that finds no reader reads for all, and then passes that role on. So a lone caller needs no switch
+    between threads, and a fork loses none. Nobody waits for the node while holding the mutex.
+    """
+
+    def __init__(self, link: Link, node: int) -> None:
+        super().__init__(link, node)
+        self._scratch = memoryview(bytearray(READ_BYTES))
+        self._mutex = threading.RLock()
+        self._outbox: deque[bytes] = deque()
+        self._unsent = memoryview(b"")  # what the socket has not taken yet, after TLS
+        self._sleepers: dict[Call, None] = {}
+        self._reader: Call | None = None
+        self._reading_thread = 0
+        self._transferring_thread = 0
+
+    def is_usable(self) -> bool:
+        # A signal handler that has interrupted this thread would wait for itself, so it gets a new channel.
+        return threading.get_ident() not in (self._reading_thread, self._transferring_thread) and super().is_usable()
+
+    async def wait(self, call: Call, until: float) -> None:
+        try:
+            while self._enter(call):
+                if self._reader is call:
+                    self._read(until)
+                elif self._unsent:
+                    is_ready(self._link.socket.fileno(), WRITE_SLICE_SECONDS, reads=False, writes=True)
+                    self._transfer(self._flush)
+                else:
+                    with contextlib.suppress(Empty):
+                        timeout = max(until - time.monotonic(), 0)
+                        call.waiter.get(timeout=timeout if timeout < threading.TIMEOUT_MAX else None)
+                if call.answers or time.monotonic() >= until:
+                    return
+        finally:
+            self._leave(call)
+
+    def _enter(self, call: Call) -> bool:
+        """Makes the caller the reader or a sleeper. Returns whether it must wait."""
+        with self._mutex:
+            if self._reader is None:
+                self._reader = call
+                self._reading_thread = threading.get_ident()
+            elif self._reader is not call:
+                call.waiter = call.waiter or SimpleQueue()
+                self._sleepers[call] = None
+            return not (call.answers or call.failure)
+
+    def _leave(self, call: Call) -> None:
+        with self._mutex:
+            self._sleepers.pop(call, None)
+            if self._reader is call:
+                self._reader = None
+                self._reading_thread = 0
+            if self._reader is None and self._sleepers:  # the newest sleeper will probably read for longest
+                next(reversed(self._sleepers)).waiter.put(None)
+
+    def _read(self, until: float) -> None:
+        timeout = min(until, self._check_due()) - time.monotonic()
+        is_ready(self._link.socket.fileno(), max(timeout, 0), writes=bool(self._unsent))
+        self._transfer(self._receive)
+
+    def _receive(self) -> None:
+        # The node is judged only after a read, because nobody may have read for a long time.
+        with contextlib.suppress(BlockingIOError):
+            if not (count := self._link.socket.recv_into(self._scratch)):
+                return self.fail(ENDED)
+            self._on_bytes(self._scratch[:count].tobytes())
+        self._check_node()
+
+    def _write(self, data: bytes) -> None:
+        self._outbox.append(data)
+        self._transfer(self._flush)
+
+    def _flush(self) -> None:
+        while (self._unsent or self._outbox) and not self.failure:
+            if not self._unsent:
+                data = b"".join([self._outbox.popleft() for _ in range(len(self._outbox))])
+                self._unsent = memoryview(self._link.tls.encrypt(data) if self._link.tls else data)
+            try:
+                self._unsent = self._unsent[self._link.socket.send(self._unsent) :] or memoryview(b"")
+            except BlockingIOError:
+                return
+
+    def _transfer(self, step: Callable[[], None]) -> None:
+        with self._mutex:
+            if self._transferring_thread or self.failure:  # this thread's outer transfer empties the outbox
+                return
+            try:
+                self._transferring_thread = threading.get_ident()
+                step()
+                if self._unsent or self._outbox:
+                    self._flush()
+            except BaseException as error:  # bytes may be lost
+                # A signal handler may raise `TimeoutError`, which a socket's own would have an error number.
+                if isinstance(error, OSError) and (error.errno or isinstance(error, ConnectionError)):
+                    return self.fail(Failure("network", str(error)))
+                self.fail(INTERRUPTED)
+                raise
+            finally:
+                self._transferring_thread = 0
+
+    def _wake(self, call: Call) -> None:
+        if call.waiter:
+            call.waiter.put(None)
+        if call.failure and call is self._reader:  # only the PONG can wake a reader
+            self._write(PING_FRAME)
+
+    def _disconnect(self) -> None:
+        with self._mutex:
+            with contextlib.suppress(OSError):
+                self._link.socket.shutdown(socket.SHUT_RDWR)  # wakes the reader
+            self._link.socket.close()
 
 
 class ThreadFlag:
@@ -40,30 +160,17 @@ class ThreadFlag:
 
 
 class ThreadRuntime:
-    def __init__(self, calls_max: int) -> None:
-        self._pool: Pool[Connection] = Pool(calls_max)
-
-    async def request(
-        self, node: Node, tls: ssl.SSLContext | None, message: Message, patience: float, deadline: float
-    ) -> Response:
-        connection = self._pool.take(node, tls) or self._connect(node, tls, patience, deadline)
-        # The node's time begins only now. A slow lookup of its name, or a dead first address, may have used as much.
-        timeout = min(patience, deadline - time.monotonic())
-        if timeout <= 0:
-            self._pool.give_back(connection, False)  # a server may wait for the first request on a new connection
-            raise NotSentError from TimeoutError()
-        try:
-            connection.send(encode(node, message), timeout)
-            return Response(connection, timeout, self._pool.give_back)
-        except BaseException as error:
-            self._pool.discard(connection, error)
-            raise
-
     def flag(self) -> ThreadFlag:
         return ThreadFlag()
 
     def spawn(self, job: Job) -> None:
         start(job)
+
+    async def offload[T](self, function: Callable[[], T]) -> T:
+        return function()
+
+    async def channel(self, link: Link, node: int) -> ThreadChannel:
+        return ThreadChannel(link, node)
 
     async def clean_up(self, job: Job, patience: float | None) -> None:
         if patience is None:
@@ -71,13 +178,5 @@ class ThreadRuntime:
         else:
             start(job).join(patience)
 
-    async def close(self) -> None:
-        self._pool.close()
-
-    def _connect(self, node: Node, tls: ssl.SSLContext | None, patience: float, deadline: float) -> Connection:
-        try:
-            connection = Connection(node, tls, patience, deadline)
-            self._pool.add(connection)
-        except OSError as error:
-            raise NotSentError from error
-        return connection
+    async def close(self, closing: Job) -> None:
+        await closing

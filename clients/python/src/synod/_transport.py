@@ -1,83 +1,104 @@
 """Sends a request to one node after another, until it has a result or its time is over."""
 
-import contextlib
 import json
 import math
 import os
 import random
-import re
-import ssl
 import threading
 import time
-from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
+from ._channel import SMALL_BYTES_MAX, Call, Channel
+from ._codec import CALL_HEAD, EMPTIED, FRAME_BYTES_MAX, NAME, NAMED, POST, SETTLE, encode_json
 from ._data import Json
-from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
-from ._held import HeldLocks
-from ._line import Lines
-from ._renewals import Renewals
-from ._retry import Form, Result, State, next_step, transient
-from ._runtime import Flag, Message, NotSentError, Response, Runtime
+from ._errors import NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
+from ._lanes import CALLS, LARGE_CALLS, WATCHES, Lanes
+from ._retry import Result, State, next_step, transient
+from ._runtime import CLEANUP_SECONDS_MAX, Flag, Runtime
 from ._settings import Settings
-from ._streams import Streams
-from ._turns import Turns
-from ._window import SMALL_BYTES_MAX, THIN_LINK_BYTES, Window
-from ._withdrawals import Withdrawals
+from ._turns import THIN_LINK_BYTES, Turns, Window
 
-TICKET_SECONDS_MAX = 30.0
-# So many releases run at once, beside the ordinary calls.
-RELEASES_MAX = 64
-NETWORK_ERRORS = (OSError, json.JSONDecodeError, UnicodeDecodeError)
-# The beginning of a response in plain text.
-EXPLANATION = re.compile(rb"\w[ -~]{0,300}")
-
-encode_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+LARGE_BYTES = 1 << 16
+# The last part of a write's time, which is kept for settling it.
+SETTLING = 0.25
+WAIT_MS_MAX = 10**12
+# These failures concern one call, so the other calls of its channel stay.
+OWN_FAILURES = ("busy", "compacted", "stale_name", "never_ran")
 
 
 @dataclass(slots=True, eq=False)
 class Request:
-    method: str
-    path: str
-    body: Json | None = None
+    method: int
+    path: bytes
+    subject: bytes = b""
+    body: bytes = b""
     once: bool = False
     """The request is a write that must not run twice."""
+    lane: int = CALLS
     deadline: float | None = None
     """On the monotonic clock. None: the client's timeout applies."""
     attempt_timeout: float | None = None
-    is_stream: bool = False
     wants_emptied: bool = False
     """A watch reports a flush once, in place of a delete for each key."""
-    is_long_poll: bool = False
-    """The node is expected to be silent for a while."""
+    wait: tuple[Json, float] | None = None
+    """The fields of a lock request, and until when the node may hold it back, whatever the deadline."""
+    is_cleanup: bool = False
+    """The request is sent even if the client is closed."""
     retries: bool = True
-    bytes_max: float = math.inf
-    """A larger response fails the request, and is not read."""
     replaces: Request | None = None
     """A failed request of the same call, whose time counts for this one too."""
+
+    # The transport sets the other fields.
     began: float | None = None
-    """When the client's timeout began to count. `Transport.send` sets it."""
+    """When the client's timeout began to count."""
     waited: float = 0
-    """For a turn. `Transport.send` sets it."""
+    """For a turn."""
+    name: bytes = b""
+    channel: Channel | None = None
+    """That of the latest attempt."""
 
+    def encode(self, settles: bool) -> bytes:
+        body = self.body
+        if self.wait:
+            fields, until = self.wait
+            wait_ms = math.ceil(min(max(until - time.monotonic(), 0) * 1000, WAIT_MS_MAX))
+            body = encode_json(fields | {"wait_ms": wait_ms}).encode()
+        elif settles and self.method != POST:
+            body = b""
 
-Ticket = tuple[str, float]
-"""Lets a write reuse the record of an earlier one in the cluster's table of replies. The number is `Reply.sent`."""
+        if len(self.path) + len(self.subject) > 0xFFFF or len(body) > FRAME_BYTES_MAX - (1 << 17):
+            raise NotDoneError("too_large", "the key or the value is larger than any node accepts")
+        flags = NAMED * self.once | SETTLE * settles | EMPTIED * self.wants_emptied
+        head = CALL_HEAD.pack(self.method, flags, len(self.path), len(self.subject))
+        return b"".join((head, self.name, self.path, self.subject, body))
 
 
 @dataclass(slots=True)
 class Reply:
-    json: Json
+    body: bytes
     sent: float
     """When the successful attempt began."""
-    node: int
-    response: Response
-    """It is still open only for a stream."""
+    channel: Channel
+    call: Call
+    """It is still open only for a watch, and then still has its first answer."""
 
-    def ticket(self) -> Ticket | None:
-        text = self.response.header("synod-ticket")
-        return (text, self.sent) if text else None
+    def json(self) -> Json:
+        fields: Json = json.loads(self.body.decode())
+        return fields
+
+
+class Writer:
+    """Names one write at a time."""
+
+    def __init__(self) -> None:
+        self._client = os.urandom(16)
+        self._number = 0
+
+    def next_name(self, valid_until: float) -> bytes:
+        self._number += 1
+        return NAME.pack(self._client, self._number, max(int(valid_until), 0))
 
 
 class ThreadState(threading.local):
@@ -86,58 +107,52 @@ class ThreadState(threading.local):
 
 
 class Transport:
-    def __init__(self, settings: Settings, new_runtime: Callable[[int], Runtime], node: int = 0) -> None:
+    def __init__(self, settings: Settings, new_runtime: Callable[[], Runtime]) -> None:
         self.settings = settings
         self._new_runtime = new_runtime
-        self._node = node
         self._thread = ThreadState()
         self._answered = 0.0  # when a call that needed a turn last got a node's answer
-        # When each node's first unanswered attempt began. A node that has never answered counts as silent.
-        self._silent_since = dict.fromkeys(range(len(settings.nodes)), -math.inf)
-        self._begin_process()
+        self._begin_process(0)
         self.closed = self.runtime.flag()
 
-    def _begin_process(self) -> None:
-        self.runtime = self._new_runtime(self.settings.calls_max)
+    def _begin_process(self, node: int) -> None:
+        self.runtime = self._new_runtime()
+        self.lanes = Lanes(self.settings, self.runtime, node)
+        self.claims: set[Flag] = set()
+        """For each caller that waits for a lock, a flag that is set when it has left the queue."""
+        self.holds: dict[int, set[Any]] = {}
+        """The leases and locks that `_renewals.py` keeps alive."""
+        self.holds_mutex = threading.RLock()
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
-        self._window = Window(self.settings.attempt_timeout, self.runtime.flag)
-        self._lines = Lines(self.runtime.flag)
-        self._streams = Streams(len(self.settings.nodes), self.runtime.flag)
-        self.withdrawals = Withdrawals()
-        self.renewals = Renewals()
-        self.releases = Turns(RELEASES_MAX, self.runtime.flag)
-        self.held = HeldLocks(self.runtime.flag)
-        self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
-        self._spare: Transport | None = None
-        self._spare_users = 0
-        self._spare_mutex = threading.RLock()
+        self._window = Window(THIN_LINK_BYTES, self.runtime.flag)
+        self._writers: list[Writer] = []
         self._pid = os.getpid()
 
-    def _forget_parent(self) -> None:
-        """After a fork, two processes on one connection would get each other's replies."""
+    def forget_parent(self) -> None:
+        """After a fork, two processes on one channel, or with one writer, would get each other's answers."""
         if self._pid != os.getpid():
-            self._begin_process()
+            self._begin_process(self.lanes.nodes[CALLS])
 
     async def send(self, request: Request) -> Reply:
         """Sends a request when its turn has come."""
+        if len(request.body) > LARGE_BYTES:
+            request.lane = LARGE_CALLS
         if self._thread.is_in_callback:  # the call that has failed keeps its turn until the callback returns
             return await self.send_now(request)
 
-        self._forget_parent()
+        self.forget_parent()
         turns = self._turns
         request.began = (request.replaces and request.replaces.began) or time.monotonic()
-        request.waited = 0
         window = None
         reply = None
         try:
-            if turn := turns.enter(request):
+            if turn := turns.enter(request, 1):
                 request.began = await self._await_turn(request, turn, request.began)
-            plain = message_of(request)
-            if plain.body and len(plain.body) > SMALL_BYTES_MAX:
+            if len(request.body) > SMALL_BYTES_MAX:
                 window = self._window
-                if not (turn := window.enter(request, len(plain.body))).is_set():
+                if turn := window.enter(request, len(request.body)):
                     request.began = await self._await_turn(request, turn, request.began)
-            reply = await self._retry(request, plain, request.deadline or request.began + self.settings.timeout)
+            reply = await self._retry(request, request.deadline or request.began + self.settings.timeout)
             self._answered = time.monotonic()
             return reply
         except NotDoneError as error:
@@ -146,41 +161,23 @@ class Transport:
             raise
         finally:
             if window:
-                window.leave(request, has_succeeded=reply is not None)
+                window.adjust(request, reply is not None, self.settings.attempt_timeout)
+                window.leave(request)
             turns.leave(request)
 
     async def send_now(self, request: Request) -> Reply:
         """Sends a request that must not wait for a turn, or that would keep its turn for long."""
-        self._forget_parent()
-        deadline = request.deadline or time.monotonic() + self.settings.timeout
-        return await self._retry(request, message_of(request), deadline)
+        self.forget_parent()
+        return await self._retry(request, request.deadline or time.monotonic() + self.settings.timeout)
 
-    async def open_stream(self, path: str, wants_emptied: bool) -> Reply:
-        """Sends the request of a watch when its turn has come."""
-        openings = self.streams().openings
-        request = Request("GET", path, is_stream=True, wants_emptied=wants_emptied)
-        try:
-            if (turn := openings.enter(request)) and not self.closed.is_set():
-                await turn.wait(math.inf)
-            return await self.send_now(request)
-        finally:
-            openings.leave(request)
+    def leave(self, channel: Channel, error: SynodError) -> None:
+        """Makes later requests begin at another node, unless only this call has failed."""
+        if isinstance(error, UnavailableError | UnknownOutcomeError) and error.code not in OWN_FAILURES:
+            self.lanes.leave(channel, has_timed_out=error.code == "timeout")
 
-    def streams(self) -> Streams:
-        self._forget_parent()
-        return self._streams
-
-    def lines(self) -> Lines:
-        self._forget_parent()
-        return self._lines
-
-    def leave(self, node: int, error: SynodError | None = None) -> None:
-        """Makes later requests begin at another node."""
-        if self._node == node:
-            self._node = (node + 1) % len(self.settings.nodes)
-
+    def report(self, error: SynodError) -> None:
         # In an outage, a callback that makes a call would otherwise recurse without end.
-        if error and self.settings.on_retry and not self._thread.is_in_callback:
+        if self.settings.on_retry and not self._thread.is_in_callback:
             self._thread.is_in_callback = True
             try:
                 self.settings.on_retry(transient(error) if isinstance(error, UnknownOutcomeError) else error)
@@ -188,27 +185,20 @@ class Transport:
                 self._thread.is_in_callback = False
 
     async def close(self) -> None:
-        self._forget_parent()
-        self.closed.set()
-        self._lines.wake_all()
-        self._streams.openings.admit_all()
-        await self.runtime.close()
+        self.forget_parent()
+        await self.runtime.close(self._close())
 
-    @contextlib.asynccontextmanager
-    async def reopened(self) -> AsyncIterator[Transport]:
-        """Stands in for a closed transport. Concurrent callers share one, so that they also share its connections."""
-        with self._spare_mutex:
-            spare = self._spare = self._spare or Transport(self.settings, self._new_runtime, self._node)
-            self._spare_users += 1
+    async def _close(self) -> None:
+        self.closed.set()
+        self.lanes.interrupt()
+
+        # The process may end next, and with it the callers that are leaving the queues of locks.
+        until = time.monotonic() + CLEANUP_SECONDS_MAX
         try:
-            yield spare
+            for has_left in list(self.claims):
+                await has_left.wait(until - time.monotonic())
         finally:
-            with self._spare_mutex:
-                self._spare_users -= 1
-                if is_last := not self._spare_users:
-                    self._spare = None
-            if is_last:
-                await spare.close()
+            self.lanes.close()
 
     async def _await_turn(self, request: Request, turn: Flag, counts_from: float) -> float:
         """Returns the time from which the client's timeout counts after the wait."""
@@ -222,173 +212,135 @@ class Transport:
         # all its calls fail after one timeout.
         return max(counts_from, self._answered)
 
-    async def _retry(self, request: Request, plain: Message, deadline: float) -> Reply:
+    def _is_ended(self, request: Request) -> bool:
+        return self.closed.is_set() and not request.is_cleanup
+
+    async def _retry(self, request: Request, deadline: float) -> Reply:
         """Carries out the steps of the rule in `_retry.py`."""
-        ticket = self._take_ticket() if request.once else None
-        state = State(len(self.settings.nodes), self._node, request.once, "ticketed" if ticket else "plain")
-        while not self.closed.is_set() and (sent := time.monotonic()) < deadline:
-            message = in_form(state.form, plain, ticket, deadline)
-            try:
-                reply = await self._attempt(state, request, message, deadline)
-            except BaseException:
-                error = UnknownOutcomeError("canceled", "the call was cancelled")
-                result = self._cancelled(state.node, request, error)
-                if next_step(state, result).leaves:
-                    self.leave(state.node)
-                    self._streams.on_unanswered(state.node, result.silence)
-                raise
-            if isinstance(reply, SynodError):
-                result = self._failed(state.node, request, reply, deadline)
-            elif state.form == "fetch":
-                ticket = reply.ticket()
-                result = Result(None, has_ticket=ticket is not None)
-            else:
-                self._node = state.node
-                if request.once and (ticket := reply.ticket()):
-                    self._tickets.append(ticket)
-                return reply
-            step = next_step(state, result)
-            if step.leaves:
-                self.leave(state.node, None if step.is_final else result.error)
-                if result.error and result.error.code == "timeout":
-                    self._streams.on_unanswered(state.node, time.monotonic() - sent)
-            if isinstance(result.error, CompactedError):  # the search for a longer history must delay no other watch
-                self._streams.openings.leave(request)
-            state = step.state
-            if step.is_final or not request.retries:
-                break
-            if step.pause:
-                await self.closed.wait(min(jittered(step.pause), deadline - time.monotonic()))
-        if self.closed.is_set():
+        state = State(len(self.settings.nodes), self.lanes.nodes[request.lane], request.once)
+        closing = deadline - SETTLING * (deadline - time.monotonic())
+        writers = self._writers
+        writer = take_writer(writers) if request.once else None
+        try:
+            while not self._is_ended(request) and (now := time.monotonic()) < deadline:
+                # A settle would defeat a large write that is still on its way for the first time.
+                leaves_time = writer and now < closing and (state.may_have_run or len(request.body) <= SMALL_BYTES_MAX)
+                end = closing if leaves_time and not state.settles else deadline
+                result = await self._attempt(state, request, writer, end, deadline)
+                if isinstance(result, Reply):
+                    return result
+
+                state, is_final = await self._step(state, request, result, end, closing, deadline)
+                if is_final or not request.retries:
+                    break
+        finally:
+            if writer:
+                writers.append(writer)
+
+        if self._is_ended(request):
             state = state._replace(error=NotDoneError("closed", "the client is closed"))
         raise state.verdict()
 
-    def _failed(self, node: int, request: Request, error: SynodError, deadline: float) -> Result:
-        if self.closed.is_set():
-            return self._cancelled(node, request, error)
-        return Result(error, is_late=time.monotonic() >= deadline)
-
-    def _cancelled(self, node: int, request: Request, error: SynodError) -> Result:
+    async def _step(
+        self, state: State, request: Request, error: SynodError, end: float, closing: float, deadline: float
+    ) -> tuple[State, bool]:
+        """Acts on a failed attempt. Returns the next state, and whether the call ends."""
         now = time.monotonic()
-        silence = 0 if request.is_long_poll else now - self._silent_since.get(node, now)
-        return Result(error, is_cancelled=True, silence=silence)
+        if channel := request.channel:
+            # A node that has held a wait back until now has accepted the client, whatever the others have said.
+            is_accepted = state.is_accepted or bool(request.wait and now >= deadline)
+            state = state._replace(node=channel.node, is_accepted=is_accepted)
 
-    def _take_ticket(self) -> Ticket | None:
-        try:
-            ticket = self._tickets.pop()
-        except IndexError:
-            return None
-        return ticket if time.monotonic() - ticket[1] < TICKET_SECONDS_MAX else None
+        result = Result(error, is_closing=now >= closing, is_late=now >= end, is_cancelled=self._is_ended(request))
+        step = next_step(state, result)
+        if step.leaves:
+            if channel:
+                self.leave(channel, transient(error))
+            self.report(error)
 
-    async def _attempt(self, state: State, request: Request, message: Message, deadline: float) -> Reply | SynodError:
-        """Asks one node. The class of the error says whether this copy may have run."""
-        node = state.node
-        address = self.settings.nodes[node]
+        if step.pause and request.retries:
+            interruption = self.runtime.flag() if request.is_cleanup else self.closed
+            await interruption.wait(min(jittered(step.pause), deadline - time.monotonic()))
+        return step.state, step.is_final
+
+    async def _attempt(
+        self, state: State, request: Request, writer: Writer | None, end: float, deadline: float
+    ) -> Reply | SynodError:
+        """Asks one node until `end`. The class of the error says whether this copy may have run."""
+        lanes = self.lanes
         patience = (request.attempt_timeout or self.settings.attempt_timeout) * state.patience()
-        if message.body and len(message.body) > SMALL_BYTES_MAX:
+        request.channel = None
+        channel = lanes.find(request.lane, state.node) or await lanes.open(request.lane, state.node, patience, end)
+        if isinstance(channel, SynodError):
+            return channel
+        request.channel = channel
+        if (sent := time.monotonic()) >= end or self._is_ended(request):
+            return UnavailableError("timeout", "no time was left for a request")
+
+        if len(request.body) > SMALL_BYTES_MAX:
             # A node cannot answer before it has the whole request. Time must remain for another node.
-            patience += min(len(message.body) / THIN_LINK_BYTES, self.settings.timeout / 2)
-        credentials = self.settings.credentials
-        headers = message.headers + credentials.headers + self.settings.binding.header()
-        message = Message(message.method, message.path, headers, message.body)
-        sent = time.monotonic()
-        if not request.is_long_poll:
-            self._silent_since.setdefault(node, sent)
+            patience += min(len(request.body) / THIN_LINK_BYTES, self.settings.timeout / 2)
+        if writer and not state.may_have_run:
+            request.name = writer.next_name(lanes.log_clock + (deadline + 1) * 1000)
+
+        is_watch = request.lane == WATCHES
+        call = Call(patience if is_watch or request.wait else math.inf, request.is_cleanup)
+        stays_open = False
         try:
-            response = await self.runtime.request(address, credentials.tls, message, patience, deadline)
-            self._silent_since.pop(node, None)
-            self._streams.heard[node] = time.monotonic()
-            if foreign := self.settings.binding.check(response.status, response.header("synod-cluster")):
-                response.close()
-                kind = UnknownOutcomeError if request.once else NotDoneError
-                return kind("wrong_cluster", f"{address.authority}: {foreign}")
-            if request.is_stream and response.status == 200:
-                return Reply({}, sent, node, response)
-            body = await read_body(response, request.bytes_max, patience, deadline)
-            if body is None:
-                return NotDoneError("too_large", f"{address.authority}: the response is too large")
-            if response.status < 300:
-                return Reply(json.loads(body.decode()), sent, node, response)
-            if failed := failed_transaction(response.status, body):
-                return Reply(failed, sent, node, response)
-            error = refusal(address.authority, response.status, body)
-        except NETWORK_ERRORS as cause:
-            error = network_failure(address.authority, cause)
-        if error.code in ("network", "tls", "unauthorized"):
-            self.settings.reload()
-            if error.code != "network" and self.settings.credentials is not credentials:
-                return UnavailableError("credentials_changed", error.message)
-        return error
+            channel.start(call, request.encode(state.settles))
+            await self._await_answer(state, request, call, channel, sent, patience, end)
+            result = channel.result_of(call)
+            if call.answers and (writer or isinstance(result, SynodError)):
+                _, log_time, body = call.answers[0]
+                lanes.note_log_time(log_time)
+                # An error with a revision is the write's own answer, so it also settles all earlier attempts.
+                if writer and isinstance(result, SynodError) and "revision" in json.loads(body):
+                    raise result
+            if isinstance(result, SynodError):
+                return result
+
+            if state.failures:
+                lanes.stay(request.lane, channel.node)
+            stays_open = is_watch
+            return Reply(result, sent, channel, call)
+        finally:
+            if not stays_open:
+                channel.end(call)
+
+    async def _await_answer(
+        self, state: State, request: Request, call: Call, channel: Channel, sent: float, patience: float, end: float
+    ) -> None:
+        if request.wait:
+            sent = max(sent, request.wait[1])
+            end = max(end, request.wait[1] + patience)
+
+        until = min(sent + patience, end)
+        try:
+            while not self._is_ended(request):
+                await channel.wait(call, until)
+                if call.answers or call.failure:
+                    return
+
+                # Thousands of watches open one after another, so each answer counts as progress for them.
+                progress = max(sent, channel.advanced, channel.answered if request.lane == WATCHES else 0)
+                if time.monotonic() >= (until := min(progress + patience, end)):
+                    return
+        except BaseException:
+            silence = 0 if channel.unanswered_since is None else time.monotonic() - channel.unanswered_since
+            cancelled = Result(
+                UnavailableError("canceled", "the call was cancelled"), is_cancelled=True, silence=silence
+            )
+            if next_step(state, cancelled).leaves:
+                self.lanes.leave(channel, has_timed_out=False)
+            raise
+
+
+def take_writer(writers: list[Writer]) -> Writer:
+    try:
+        return writers.pop()
+    except IndexError:
+        return Writer()
 
 
 def jittered(seconds: float) -> float:
     return seconds * random.uniform(0.5, 1)
-
-
-def message_of(request: Request) -> Message:
-    headers = f"Idempotency-Key: {os.urandom(16).hex()}\r\n" if request.once else ""
-    if request.wants_emptied:
-        headers += "Synod-Emptied: true\r\n"
-    body = None if request.body is None else encode_json(request.body).encode()
-    return Message(request.method, request.path, headers, body)
-
-
-def in_form(form: Form, plain: Message, ticket: Ticket | None, deadline: float) -> Message:
-    if form == "fetch":
-        return message_of(Request("POST", "/v1/txn", {}, once=True))
-    if form == "plain" or ticket is None:
-        return plain
-    text, sent = ticket
-    # Every attempt must name the same limit, which counts from when the ticket was issued.
-    separator = "&" if "?" in plain.path else "?"
-    path = f"{plain.path}{separator}valid_ms={int((deadline - sent + 1) * 1000)}"
-    return Message(plain.method, path, f"{plain.headers}Synod-Ticket: {text}\r\n", plain.body)
-
-
-async def read_body(response: Response, bytes_max: float, patience: float, deadline: float) -> bytes | None:
-    """None: the body is larger than `bytes_max`."""
-    try:
-        parts: list[bytes] = []
-        while (response.unread or 0) <= bytes_max:
-            if (part := response.take_part()) is None:
-                part = await response.read(min(patience, deadline - time.monotonic()))
-            if not part:
-                return b"".join(parts)
-            parts.append(part)
-            bytes_max -= len(part)
-        return None
-    finally:
-        response.close()
-
-
-def network_failure(host: str, error: Exception) -> SynodError:
-    is_sent = not isinstance(error, NotSentError)
-    cause = error if is_sent else error.__cause__
-    if not is_sent and isinstance(cause, ssl.SSLCertVerificationError):
-        return NotDoneError("tls", f"{host}: {cause}")
-    kind = UnknownOutcomeError if is_sent else UnavailableError
-    if isinstance(cause, TimeoutError):
-        return kind("timeout", f"{host}: timed out")
-    return kind("network", f"{host}: {cause}")
-
-
-def failed_transaction(status: int, data: bytes) -> Json | None:
-    """A response that names a failed action is the write's result, so it also settles all earlier attempts."""
-    if status not in (404, 409) or b'"index"' not in data:
-        return None
-    fields: Json = json.loads(data)
-    return fields if "index" in fields else None
-
-
-def refusal(host: str, status: int, data: bytes) -> SynodError:
-    try:
-        fields = json.loads(data)
-        code, message, is_not_done = fields["error"], fields["message"], fields["outcome"] == "not_done"
-    except ValueError, KeyError, TypeError:  # the response comes from a proxy, or from another port of the node
-        code, message, is_not_done = "http", f"status {status}", status < 500
-        if text := EXPLANATION.match(data):
-            message += ": " + text[0].decode()
-    if not is_not_done:
-        return UnknownOutcomeError(code, f"{host}: {message}")
-    kind = UnavailableError if status in (408, 429, 503) else CompactedError if code == "compacted" else NotDoneError
-    return kind(code, f"{host}: {message}")

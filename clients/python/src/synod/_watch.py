@@ -1,19 +1,20 @@
 """Watches that continue at another node, and the copy of keys that `follow` keeps with one."""
 
-import json
-import os
+import math
 import time
 import warnings
 from collections import deque
 from dataclasses import dataclass, replace
 
-from ._data import Change, Event, Json, Snapshot, changes_of, escape, text_of, to_bytes
+from ._channel import OVERRUN, backlog_of
+from ._codec import CHANGE, GET, INITIAL, PROGRESS, Range, events_of
+from ._data import Change, Entry, Event, Snapshot, escape, to_bytes
 from ._errors import CompactedError, NotDoneError, UnavailableError
-from ._transport import NETWORK_ERRORS, Reply, Transport, jittered
+from ._keys import Listing
+from ._lanes import WATCHES
+from ._transport import Reply, Request, Transport
 
-# A healthy node sends an event at least every 10 s.
-SILENCE_MAX = 15.0
-# The seconds between a failed stream and the next one.
+# The least seconds between two streams of a watch.
 PAUSE = 0.2
 # `follow` skips copies only once its consumer has been behind for so many seconds, because revisions that arrive
 # together do not make a consumer slow.
@@ -26,108 +27,69 @@ SKIPPING_MAX = 1.0
 class Emptying(Event):
     """An event that empties ranges before its changes. Only `follow` asks for these."""
 
-    ranges: tuple[tuple[bytes, bytes], ...] = ()
-    """Each has its first key, and the key after its last one. An empty end is no bound."""
+    ranges: tuple[Range, ...] = ()
 
     def covers(self, key: str) -> bool:
         data = to_bytes(key)
         return any(start <= data and (not end or data < end) for start, end in self.ranges)
 
 
-def event_of(fields: Json) -> Event:
-    if emptied := fields.get("emptied"):
-        ranges = tuple((to_bytes(text_of(it, "start")), to_bytes(text_of(it, "end"))) for it in emptied)
-        return Emptying(fields["revision"], changes_of(fields), ranges=ranges)
-    return Event(fields["revision"], changes_of(fields))
-
-
 class Stream:
-    """The server-sent events of a watch, from one node at a time."""
+    """The answers to a watch, from one node at a time."""
 
     def __init__(self, transport: Transport, query: str, wants_emptied: bool) -> None:
         self._transport = transport
         self._wants_emptied = wants_emptied
         self._path = "/v1/watch?" + query
         self._reply: Reply | None = None
-        self._pid = 0  # of the process that has last opened the stream
-        self._buffer = bytearray()
-        self._name = ""
-        self._is_frozen = False  # a call has found the stream's node frozen
-        # These times outlast a step, because a consumer may cancel each step after a short wait.
         self._opens_at = 0.0
-        self._silent_since: float | None = None
 
     @property
     def is_open(self) -> bool:
-        if self._pid != os.getpid():  # a forked child would take events away from its parent
-            self.close()
+        if self._reply and not self._reply.channel.is_own():  # a forked child would take events away from its parent
+            self._reply = None
         return self._reply is not None
 
-    async def open(self, position: str) -> None:
+    async def open(self, position: str, deadline: float | None) -> None:
         """The stream stays closed if no node can serve it now."""
         if (pause := self._opens_at - time.monotonic()) > 0:
             await self._transport.closed.wait(pause)
-        self._pid = os.getpid()
-        try:
-            self._reply = await self._transport.open_stream(self._path + position, self._wants_emptied)
-        except NotDoneError as error:
-            self._opens_at = time.monotonic() + jittered(PAUSE)
-            if isinstance(error, UnavailableError) or self._transport.closed.is_set():
-                return
-            raise
-        self._is_frozen = False
-        self._transport.streams().add(self._reply.node, self._interrupt)
+        self._opens_at = time.monotonic() + PAUSE
 
-    async def next(self, timeout: float) -> tuple[str, Json] | None:
-        """The next event's name and fields. None: the stream has closed, or the timeout is 0 and no event is there."""
+        path = (self._path + position).encode()
+        request = Request(GET, path, lane=WATCHES, deadline=deadline, wants_emptied=self._wants_emptied)
+        try:
+            self._reply = await self._transport.send_now(request)
+        except NotDoneError as error:
+            if not (isinstance(error, UnavailableError) or self._transport.closed.is_set()):
+                raise
+
+    async def next(self, until: float) -> bytes | None:
+        """The next events. None: the stream has closed, or no event has arrived in time."""
         if not (reply := self._reply):
             return None
-        try:
-            while not (line := await self._read_line(reply, timeout)).startswith("data:"):
-                if line.startswith("event:"):
-                    self._name = line[6:].strip()
-            fields = json.loads(line[5:])
-            if self._name != "end":
-                return self._name, fields
-            cause = fields["message"]
-        except NETWORK_ERRORS as error:
-            if timeout == 0 and isinstance(error, TimeoutError):
-                return None
-            cause = "the node does not answer" if self._is_frozen else str(error)
+        call, channel = reply.call, reply.channel
+        if not call.answers:
+            await channel.wait(call, until)
+
+        if not (call.answers or call.failure):
+            return None
+
+        if isinstance(result := channel.result_of(call), bytes):
+            call.answers.popleft()
+            call.read += backlog_of(result)
+            return result
+
         self.close()
-        self._opens_at = time.monotonic() + jittered(PAUSE)
-        if not self._transport.closed.is_set():
-            host = self._transport.settings.nodes[reply.node].authority
-            self._transport.leave(reply.node, UnavailableError("watch_ended", f"{host}: {cause}"))
+        if call.failure is not OVERRUN and not self._transport.closed.is_set():
+            self._transport.leave(channel, result)
+            self._transport.report(UnavailableError("watch_ended", result.message))
         return None
 
     def close(self) -> None:
         if reply := self._reply:
-            self._transport.streams().remove(reply.node, self._interrupt)
             self._reply = None
-            self._silent_since = None
-            self._buffer.clear()
-            reply.response.close()
-
-    def _interrupt(self) -> None:
-        if reply := self._reply:
-            self._is_frozen = True
-            reply.response.interrupt()
-
-    async def _read_line(self, reply: Reply, timeout: float) -> str:
-        searched = 0
-        while (end := self._buffer.find(b"\n", searched)) < 0:
-            searched = len(self._buffer)
-            now = time.monotonic()
-            self._silent_since = self._silent_since or now
-            if not (part := await reply.response.read(max(timeout - (now - self._silent_since), 0))):
-                raise ConnectionError("the node has closed the watch")
-            self._silent_since = None
-            self._transport.streams().heard[reply.node] = time.monotonic()
-            self._buffer += part
-        line = self._buffer[:end].decode()
-        del self._buffer[: end + 1]
-        return line
+            reply.channel.end(reply.call)
 
 
 class Watch:
@@ -156,47 +118,49 @@ class Watch:
         while not self._closed.is_set():
             if self.must_open():
                 await self.open()
-            elif event := await self.read(SILENCE_MAX):
+            elif event := await self.read(math.inf):
                 return event
         return None
 
     def must_open(self) -> bool:
         return not self._ready and not self._stream.is_open
 
-    async def open(self) -> None:
+    async def open(self, deadline: float | None = None) -> None:
         self._present = {}
         position = "" if self._after is None else "&after=" + escape(str(self._after))
-        await self._stream.open(position + ("&initial" if self._needs_initial else ""))
+        await self._stream.open(position + ("&initial" if self._needs_initial else ""), deadline)
 
-    async def read(self, timeout: float) -> Event | None:
+    async def read(self, until: float) -> Event | None:
         """The next event of the current stream. None means the same as in `Stream.next`."""
-        while not self._ready and (received := await self._stream.next(timeout)):
-            name, fields = received
-            self._after = fields.get("revision", self._after)
-            if name == "initial":
-                self._collect(changes_of(fields))
-            elif name == "progress" and self._needs_initial:  # the initial keys are complete
-                self._ready.append(Event(fields["revision"], list(self._present.values()), is_initial=True))
-                self._needs_initial = False
-                self._present = {}
-            elif name in ("change", "progress"):
-                self._advance(fields, is_change=name == "change")
+        while not self._ready and (body := await self._stream.next(until)) is not None:
+            for kind, revision, last_revision, changes, ranges in events_of(body):
+                if kind == INITIAL:
+                    self._collect(changes)
+                    continue
+
+                self._after = revision
+                if kind == PROGRESS and self._needs_initial:  # the initial keys are complete
+                    self._ready.append(Event(revision, list(self._present.values()), is_initial=True))
+                    self._needs_initial = False
+                    self._present = {}
+                else:
+                    event = Emptying(revision, changes, ranges=tuple(ranges)) if ranges else Event(revision, changes)
+                    self._advance(event, last_revision, is_change=kind == CHANGE)
         return self._ready.popleft() if self._ready else None
 
     def close(self) -> None:
         self._stream.close()
 
-    def _advance(self, fields: Json, is_change: bool) -> None:
-        revision = fields["revision"]
-        if self._held and (is_change or revision >= self._write_end):
-            self._ready.append(replace(self._held, is_continued=is_change and revision <= self._write_end))
+    def _advance(self, event: Event, last_revision: int, is_change: bool) -> None:
+        if self._held and (is_change or event.revision >= self._write_end):
+            self._ready.append(replace(self._held, is_continued=is_change and event.revision <= self._write_end))
             self._held = None
 
-        self._write_end = max(self._write_end, fields.get("last_revision", 0))
-        if is_change and revision < self._write_end:
-            self._held = event_of(fields)
+        self._write_end = max(self._write_end, last_revision)
+        if is_change and event.revision < self._write_end:
+            self._held = event
         elif is_change:
-            self._ready.append(event_of(fields))
+            self._ready.append(event)
 
     def _collect(self, changes: list[Change]) -> None:
         """A later page corrects the keys that have changed since an earlier one."""
@@ -208,8 +172,9 @@ class Watch:
 
 
 class Follower:
-    def __init__(self, transport: Transport, prefix: str | bytes) -> None:
+    def __init__(self, transport: Transport, prefix: str | bytes, allows_stale: bool) -> None:
         self._transport = transport
+        self._allows_stale = allows_stale  # until the first copy
         self._prefix = prefix
         self._watch = self._new_watch()
         self._values: dict[str, str] = {}
@@ -224,11 +189,15 @@ class Follower:
             if self._has_news:
                 self._has_news = False
                 return Snapshot(self._values, self._revision, self._collections)
+            if self._allows_stale:
+                if (snapshot := await self._begin_or_read_stale()) is not None:
+                    return snapshot
+                continue
             if self.must_open():
                 await self._open()
                 continue
             if not (event := await self._watch.read(0)):
-                event = await self._watch.read(SILENCE_MAX)
+                event = await self._watch.read(math.inf)
                 self._caught_up = time.monotonic()
             if event:
                 self._apply(event)
@@ -237,7 +206,7 @@ class Follower:
         return None
 
     def must_open(self) -> bool:
-        return self._watch.must_open()
+        return self._allows_stale or self._watch.must_open()
 
     def close(self) -> None:
         self._watch.close()
@@ -251,6 +220,31 @@ class Follower:
         except CompactedError:
             self._watch = self._new_watch()
         self._caught_up = time.monotonic()
+
+    async def _begin_or_read_stale(self) -> Snapshot | None:
+        """Gives the watch one attempt timeout for the first copy. After that, it returns what a node has by itself."""
+        until = time.monotonic() + self._transport.settings.attempt_timeout
+        while time.monotonic() < until and not self._transport.closed.is_set():
+            if self._watch.must_open():
+                await self._watch.open(until)
+            elif event := await self._watch.read(until):
+                self._apply(event)
+                self._caught_up = time.monotonic()
+                self._allows_stale = False
+                return None
+
+        listing = Listing(self._transport, self._prefix, None, None, is_stale=True)
+        entries: list[Entry] = []
+        try:
+            while page := await listing.next_page():
+                entries += page
+        except NotDoneError as error:
+            if isinstance(error, UnavailableError) or self._transport.closed.is_set():
+                return None
+            raise
+        self._allows_stale = False
+        collections = {entry.key: entry.type for entry in entries if entry.type != "string"}
+        return Snapshot({entry.key: entry.value for entry in entries}, listing.revision, collections, is_stale=True)
 
     async def _catch_up(self) -> None:
         until = time.monotonic() + SKIPPING_MAX

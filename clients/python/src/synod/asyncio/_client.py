@@ -8,13 +8,14 @@ from typing import Any, Self
 from .._data import Entry, Event, Snapshot
 from .._errors import LockHeldError, SynodError
 from .._keys import Keys, Listing
-from .._lease import BaseLease, Keeper, new_lease
-from .._lock import acquire
+from .._lease import BaseLease, BaseLock
+from .._lock import Claim
+from .._renewals import new_lease
 from .._settings import Settings
 from .._transport import Transport
 from .._watch import Follower, Watch
 from ._gets import Gets
-from ._items import Items, async_generator_function
+from ._items import Entries, Items, async_generator_function
 from ._runtime import TaskRuntime
 
 
@@ -49,19 +50,27 @@ class Client(Keys):
         super().__init__(Transport(settings, TaskRuntime))
         self._gets = Gets(self._transport)
 
-    async def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
+    async def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
 
+        With `stale`, a node answers from its own copy. That works without a majority, but the result may be old.
         It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
         """
-        return await (self._gets.get(key) if key and at is None else super().get(key, at=at))
+        is_shared = key and at is None and not stale
+        return await (self._gets.get(key) if is_shared else super().get(key, at=at, stale=stale))
 
     @async_generator_function
     def list(
-        self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None
+        self,
+        prefix: str | bytes = "",
+        *,
+        limit: int | None = None,
+        at: int | None = None,
+        keys_only: bool = False,
+        stale: bool = False,
     ) -> AsyncGenerator[Entry]:
         """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`."""
-        return Items(Listing(self._transport, prefix, limit, at))
+        return Entries(Listing(self._transport, prefix, limit, at, keys_only, stale))
 
     @async_generator_function
     def watch(
@@ -71,9 +80,9 @@ class Client(Keys):
         return Items(Watch(self._transport, key, prefix, after, initial))
 
     @async_generator_function
-    def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot]:
+    def follow(self, prefix: str | bytes, *, stale: bool = False) -> AsyncGenerator[Snapshot]:
         """Yields a copy of the keys with a prefix, now and after each change. A slow loop skips outdated copies."""
-        return Items(Follower(self._transport, prefix))
+        return Items(Follower(self._transport, prefix, stale))
 
     def lease(self, ttl: float = 10, *, prefix: str = "") -> Pending[Lease]:
         """Creates a lease that renews itself. Use the call with `async with`, or await it."""
@@ -84,21 +93,28 @@ class Client(Keys):
         return Pending(lease())
 
     def lock(
-        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = True
+        self,
+        name: str,
+        *,
+        ttl: float = 10,
+        holder: str | None = None,
+        wait: float | None = None,
+        strict: bool = True,
+        holders: int = 1,
     ) -> Pending[Lock]:
         """Waits in a lock's queue, as `synod.Client.lock` does. Use the call with `async with`, or await it."""
 
         async def lock() -> Lock:
-            return Lock(*await acquire(self._transport, name, ttl, holder, wait, strict))
+            return Lock(await Claim(self._transport, name, ttl, holder, wait, holders).acquire(strict))
 
         return Pending(lock())
 
     async def try_lock(
-        self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = True
+        self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = True, holders: int = 1
     ) -> Lock | None:
         """Like `lock`, but returns None at once if the lock is taken."""
         with contextlib.suppress(LockHeldError):
-            return await self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict)
+            return await self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict, holders=holders)
         return None
 
     async def close(self) -> None:
@@ -117,25 +133,21 @@ class Lease(BaseLease):
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
-        return await self._keeper.show_loss(timeout)
+        return await self._hold.wait_lost(timeout)
 
     async def release(self) -> None:
         """Revokes the lease, even if the task is cancelled meanwhile. Without a cluster, the lease expires instead."""
-        await self._keeper.release()
+        await self._hold.release()
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
-        await self._keeper.leave_block(exception[1])
+        await self._hold.leave_block(exception[1])
 
 
-class Lock(Lease):
+class Lock(Lease, BaseLock):
     """A lock that is held. Its `token` is larger than that of every earlier holder."""
-
-    def __init__(self, keeper: Keeper, token: int) -> None:
-        super().__init__(keeper)
-        self.token = token
 
 
 class Pending[L: Lease](Coroutine[Any, Any, L]):

@@ -8,8 +8,8 @@ import types
 from collections.abc import AsyncGenerator, Callable
 from typing import Any, Protocol, cast
 
-# How long a watch keeps its connection after a cancellation. A later step connects again, and misses nothing.
-LINGER_SECONDS = 1.0
+from .._data import Entry
+from .._keys import Listing
 
 
 class Source[T](Protocol):
@@ -20,7 +20,7 @@ class Source[T](Protocol):
         """Whether `next` first opens a stream, which a cancellation would undo."""
 
     def close(self) -> None:
-        """Closes the connection, if there is one. `next` still works."""
+        """Ends the watch, if there is one."""
 
 
 class Items[T](AsyncGenerator[T]):
@@ -29,7 +29,6 @@ class Items[T](AsyncGenerator[T]):
     def __init__(self, source: Source[T]) -> None:
         self._source = source
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._linger: asyncio.TimerHandle | None = None
         self._opening: asyncio.Task[T | None] | None = None
         self._is_running = False
         self._has_ended = False
@@ -42,15 +41,12 @@ class Items[T](AsyncGenerator[T]):
     async def asend(self, value: None) -> T:
         self._check_idle()
         self._loop = asyncio.get_running_loop()
-        if self._linger:
-            self._linger.cancel()
         self._is_running = True
         try:
             if self._has_ended or (item := await self._next()) is None:
                 raise StopAsyncIteration
             return item
         except asyncio.CancelledError:
-            self._linger = self._loop.call_later(LINGER_SECONDS, self._disconnect)
             raise
         except BaseException:
             self._end()
@@ -66,7 +62,7 @@ class Items[T](AsyncGenerator[T]):
     def __del__(self) -> None:
         if self._loop:
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self._source.close)
+                self._loop.call_soon_threadsafe(disconnect, self._source, self._opening)
 
     async def _next(self) -> T | None:
         """A step that opens the stream runs in a task, so that it completes even if every wait for it is too short."""
@@ -87,12 +83,24 @@ class Items[T](AsyncGenerator[T]):
 
     def _end(self) -> None:
         self._has_ended = True
-        self._disconnect()
+        disconnect(self._source, self._opening)
 
-    def _disconnect(self) -> None:
-        if self._opening:
-            self._opening.cancel()
-        self._source.close()
+
+def disconnect[T](source: Source[T], opening: asyncio.Task[T | None] | None) -> None:
+    if opening:
+        opening.cancel()
+    source.close()
+
+
+class Entries(Items[Entry]):
+    """Hands out the entries of a page without the cost of a step."""
+
+    def __init__(self, listing: Listing) -> None:
+        super().__init__(listing)
+        self._unread = listing.unread
+
+    async def __anext__(self) -> Entry:
+        return self._unread.pop() if self._unread else await self.asend(None)
 
 
 class ItemsFunction:
