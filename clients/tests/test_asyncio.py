@@ -13,14 +13,13 @@ import ssl
 import subprocess
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import ANY, create_autospec
 
 import pytest
 import synod
-from harness import ENVIRONMENT, PATIENCE, ROOT, Cluster, Link, run, wait_for
-from scripted import LOST, done, response, scripted
+from harness import ENVIRONMENT, PATIENCE, ROOT, Cluster, Link, own_host, run, wait_for
+from scripted import FROZEN, LOST, accepted, done, entry, event, response, scripted
 from synod.asyncio import Client
 from synod.asyncio._client import Pending
 
@@ -68,7 +67,7 @@ async def test_cancelled_waiter_leaves_nothing(cluster):
             await until(lambda: cluster.read("lock-queue/taken"))
             await cancel(waiter)
             assert waiter.cancelled()
-            await until(lambda: not cluster.read("lock-queue/taken") and link.open_connections() == 1)
+            await until(lambda: not cluster.read("lock-queue/taken"))
         await until(lambda: link.open_connections() == 0)
 
 
@@ -98,16 +97,16 @@ async def test_cancellation_at_each_await_frees_the_lock(cluster):
 
 
 @in_loop
-async def test_cancelled_watch_closes_its_connection(cluster):
-    with Link(cluster) as link:
-        async with Client(link.urls) as client:
+async def test_dropped_watch_is_cancelled():
+    with scripted(done()) as (url, seen):
+        async with Client(url) as client:
             copies = client.follow("quiet/")
             assert await anext(copies) == {}
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(anext(copies), 0.05)
-            await until(lambda: link.open_connections() == 0)
-            cluster.write({"op": "put", "key": "quiet/late", "value": ""})
-            assert await anext(copies) == {"quiet/late": ""}
+            del copies
+            gc.collect()
+            await until(lambda: seen.cancelled)
 
 
 @in_loop
@@ -138,7 +137,7 @@ async def test_watch_opens_between_polls(cluster):
 
 
 @in_loop
-async def test_surplus_lock_waiters_report_an_outage():
+async def test_lock_waiters_report_an_outage():
     with scripted(None) as (url, _):
         async with Client(url, attempt_timeout=0.1) as client:
             errors = await asyncio.gather(*(client.lock("k", wait=0.1) for _ in range(17)), return_exceptions=True)
@@ -146,11 +145,10 @@ async def test_surplus_lock_waiters_report_an_outage():
 
 
 @in_loop
-async def test_polled_watch_leaves_a_silent_node(monkeypatch):
-    monkeypatch.setattr("synod._watch.SILENCE_MAX", 0.3)
+async def test_polled_watch_leaves_a_silent_node():
     retries = []
-    with scripted(b"HTTP/1.1 200 OK\r\n\r\n") as (url, _):
-        async with Client(url, on_retry=retries.append) as client:
+    with scripted([event("progress", 1), FROZEN]) as (url, _):
+        async with Client(url, attempt_timeout=0.5, on_retry=retries.append) as client:
             events = client.watch("k")
             while not retries:
                 with pytest.raises(asyncio.TimeoutError):
@@ -159,13 +157,13 @@ async def test_polled_watch_leaves_a_silent_node(monkeypatch):
 
 
 @in_loop
-async def test_follow_is_cancelled_at_any_moment(cluster):
+async def test_follow_is_cancelled_at_any_moment():
     async def follow():
         async for _ in client.follow("quiet/"):
             copied.set()
 
-    with Link(cluster) as link:
-        async with Client(link.urls) as client:
+    with scripted(done()) as (url, seen):
+        async with Client(url) as client:
             for is_open, iterations in itertools.product([False, True], range(20)):
                 copied = asyncio.Event()
                 task = asyncio.create_task(follow())
@@ -176,29 +174,30 @@ async def test_follow_is_cancelled_at_any_moment(cluster):
                 task.cancel()
                 await asyncio.wait([task], timeout=10)
                 assert task.cancelled()
-            await until(lambda: link.open_connections() == 0)
+            del task
+            gc.collect()
+            await until(lambda: len(seen.cancelled) == len(seen))
 
 
 @in_loop
-async def test_long_lock_waits_give_up_their_turns():
-    with scripted({"/v1/txn": done()}) as (url, seen):
-        async with Client(url, timeout=0.5) as client:
+async def test_lock_waits_take_no_turns():
+    with scripted({"/v1/keys/": done()}) as (url, seen):
+        async with Client(url, turn_timeout=0.5) as client:
             waiters = [asyncio.create_task(client.lock("k", wait=3600)) for _ in range(64)]
             await until(lambda: seen)
-            with contextlib.suppress(synod.SynodError):
-                await asyncio.wait_for(client.put("k", ""), 15)
+            assert await client.put("k", "") == 1
             assert not any(it.done() for it in waiters)
             await asyncio.gather(*map(cancel, waiters))
 
 
 @in_loop
-async def test_short_deadline_leaves_a_silent_node(cluster):
-    with scripted(None) as (silent, seen):
-        async with Client([silent, cluster.urls()], attempt_timeout=PATIENCE) as client:
-            call = asyncio.create_task(client.get("none"))
-            await until(lambda: seen)
-            await cancel(call)
-            assert await client.get("none") is None
+async def test_short_deadline_leaves_a_silent_node():
+    with scripted(None) as (silent, seen), scripted(done()) as (healthy, served):
+        async with Client([silent, healthy], attempt_timeout=PATIENCE) as client:
+            while not served:
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(client.get("k"), 0.1)
+    assert seen
 
 
 @in_loop
@@ -206,7 +205,7 @@ async def test_burst_needs_no_threads(cluster):
     threads = threading.active_count()
     async with Client(cluster.urls()) as client:
         assert sorted(await asyncio.gather(*(client.incr("burst") for _ in range(5000)))) == list(range(1, 5001))
-        assert threading.active_count() <= threads
+        await until(lambda: threading.active_count() <= threads)
 
 
 @in_loop
@@ -219,12 +218,12 @@ async def test_burst_in_an_outage_takes_one_timeout():
 
 @in_loop
 async def test_renewals_pass_waiting_calls():
-    with scripted({"/v1/leases": response({"id": "1"}), "/v1/txn": done()}) as (url, seen):
+    with scripted(lambda call: None if call.path == "/v1/txn" else done()) as (url, seen):
         async with Client(url, timeout=55, attempt_timeout=55) as client:
             await client.lease(6)
-            calls = [asyncio.create_task(client.get("k")) for _ in range(200)]
-            await until(lambda: any(it.path == "/v1/txn" for it in seen[65:]))
-            assert sum(it.path == "/v1/keys/k" for it in seen) <= 64
+            calls = [asyncio.create_task(client.incr("k")) for _ in range(200)]
+            await until(lambda: any(it.path == "/v1/renewals" for it in seen[65:]))
+            assert sum(it.path == "/v1/txn" for it in seen) == 64
             for call in calls:
                 call.cancel()
             await asyncio.wait(calls)
@@ -264,22 +263,23 @@ async def test_cancellation_keeps_a_healthy_node(monkeypatch):
 
 
 @in_loop
-async def test_dead_connection_discards_idle_ones():
-    with scripted(*[done()] * 5, LOST, done()) as (url, _):
-        async with Client(url) as client:
-            await asyncio.gather(*(client.put("k", "") for _ in range(5)))
-            await client.put("k", "")
-            assert [len(idle) for idle in client._transport.runtime._pool._idle.values()] == [1]
+async def test_calls_of_a_dead_connection_share_the_next():
+    with scripted(*[None] * 4, LOST, done()) as (url, seen):
+        async with Client(url, attempt_timeout=20) as client:
+            assert await asyncio.gather(*(client.put("k", "") for _ in range(5))) == [1] * 5
+    assert len(seen.upgrades) == 2
 
 
 @in_loop
 async def test_lookup_needs_no_default_executor(monkeypatch):
-    def getaddrinfo(*_, **__):
-        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, 0)) for address in ("127.0.0.2", "127.0.0.1")]
+    def getaddrinfo(_, port, **__):
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port)) for address in addresses]
 
     await asyncio.get_running_loop().shutdown_default_executor()
-    with scripted(done(), host="127.0.0.1") as (url, _):
-        monkeypatch.setattr("socket.getaddrinfo", getaddrinfo)  # the first address refuses connections
+    with scripted(done(), host="127.0.0.1") as (url, _), socket.socket() as refusing:
+        addresses = [own_host(), "127.0.0.1"]
+        refusing.bind((addresses[0], int(url.rpartition(":")[2])))
+        monkeypatch.setattr("socket.getaddrinfo", getaddrinfo)
         async with Client(url.replace("127.0.0.1", "localhost")) as client:
             assert await client.put("k", "") == 1
 
@@ -298,7 +298,7 @@ async def test_limits_of_turns():
 
 @pytest.mark.parametrize("closes", [False, True])
 @in_loop
-async def test_parked_waiters_leave_with_few_connections(cluster, monkeypatch, closes):
+async def test_many_waiters_leave_on_one_connection(cluster, monkeypatch, closes):
     cluster.write({"op": "put", "key": "lock/crowded", "value": ""})
     with Link(cluster) as link:
         async with Client(link.urls, calls_max=4, attempt_timeout=20) as client:
@@ -307,12 +307,13 @@ async def test_parked_waiters_leave_with_few_connections(cluster, monkeypatch, c
             with pytest.raises(synod.LockHeldError):
                 await client.lock("crowded", wait=0.1)
             if closes:
-                monkeypatch.setattr("synod.asyncio._runtime.CLEANUP_SECONDS_MAX", PATIENCE)
+                for module in ("_transport", "_lock"):
+                    monkeypatch.setattr(f"synod.{module}.CLEANUP_SECONDS_MAX", PATIENCE)
                 await client.close()
                 assert not cluster.read("lock-queue/crowded")
             await asyncio.gather(*map(cancel, waiters))
             await until(lambda: not cluster.read("lock-queue/crowded"))
-    assert len(link.accepted) < 60
+    assert len(link.accepted) == 1
 
 
 @in_loop
@@ -330,7 +331,7 @@ async def test_call_right_after_a_node_has_closed_tls(tmp_path):
             await asyncio.sleep(0)
         await client.count()
 
-    with Cluster(tmp_path, size=1) as cluster, scripted(response({"count": 0})) as (spare, _):
+    with Cluster(tmp_path, size=1) as cluster, contextlib.ExitStack() as stack:
         cluster.secure()
         cluster.start(0)
         admin = tmp_path / "certs/user-admin"
@@ -338,6 +339,8 @@ async def test_call_right_after_a_node_has_closed_tls(tmp_path):
         tls.load_cert_chain(admin / "tls.crt", admin / "tls.key")
         async with Client(cluster.urls(scheme="https"), tls=tls, timeout=55) as client:
             await client.count()  # the node is up
+        upgrade = accepted(client._transport.settings.cluster)
+        spare, _ = stack.enter_context(scripted(response({"count": 0}), upgrade=upgrade))
         clients = [Client([cluster.urls(scheme="https"), spare], tls=tls, attempt_timeout=20) for _ in range(6)]
         for client in clients:
             await client.count()
@@ -355,26 +358,19 @@ def test_iterators_come_from_async_generator_functions():
 
 
 @pytest.mark.parametrize("end", ["cancel", "timeout"])
-def test_waiters_leave_a_busy_client(cluster, monkeypatch, end):
-    async def scenario():
-        async with Client(cluster.urls(), calls_max=1, attempt_timeout=20) as client:
-            waiters = [asyncio.create_task(client.lock(end, ttl=600, wait=600)) for _ in range(40)]
-            # A place can exist before its waiter has the reply, and the jump of the clock would time that request out.
-            lines = client._transport.lines()._by_name
-            await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40 and not lines[end].joins.running)
-            client._transport._turns.enter("an ordinary call that never ends")
-            if end == "cancel":
-                await asyncio.gather(*map(cancel, waiters))
-            else:
-                monotonic = time.monotonic
-                monkeypatch.setattr("time.monotonic", lambda: monotonic() + 600)
-            await asyncio.to_thread(wait_for, "all have left", lambda: not cluster.read(f"lock-queue/{end}/"))
-            errors = await asyncio.gather(*waiters, return_exceptions=True)
-            assert isinstance(errors[-1], asyncio.CancelledError if end == "cancel" else synod.LockHeldError)
-
-    monkeypatch.setattr("synod._lock.CLEANUP_SECONDS_MAX", PATIENCE)
+@in_loop
+async def test_waiters_leave_a_busy_client(cluster, end):
     cluster.write({"op": "put", "key": f"lock/{end}", "value": ""})
-    asyncio.run(scenario())  # the jump of the clock would end the time limit of `in_loop`
+    wait = 1 if end == "timeout" else 600
+    async with Client(cluster.urls(), calls_max=1, attempt_timeout=20) as client:
+        client._transport._turns.enter("an ordinary call that never ends", 1)
+        waiters = [asyncio.create_task(client.lock(end, ttl=600, wait=wait)) for _ in range(40)]
+        if end == "cancel":
+            await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40)
+            await asyncio.gather(*map(cancel, waiters))
+        errors = await asyncio.gather(*waiters, return_exceptions=True)
+        assert {type(it) for it in errors} == {asyncio.CancelledError if end == "cancel" else synod.LockHeldError}
+        await until(lambda: not cluster.read(f"lock-queue/{end}/"))
 
 
 @in_loop
@@ -402,6 +398,8 @@ async def test_close_ends_a_stuck_write():
         client = Client(f"http://127.0.0.1:{server.getsockname()[1]}", timeout=55, attempt_timeout=55)
         write = asyncio.create_task(client.put("k", "x" * 15_000_000))
         with (await loop.sock_accept(server))[0] as node:
+            await loop.sock_recv(node, 4096)
+            await loop.sock_sendall(node, accepted())
             await loop.sock_recv(node, 1)
             await asyncio.wait_for(client.close(), 20)
             with pytest.raises(synod.UnknownOutcomeError, match="closed"):
@@ -422,13 +420,12 @@ async def test_cancelled_get_spares_the_others(cluster):
 
 @in_loop
 async def test_later_get_joins_no_request_under_way():
-    with scripted(None, response({"version": 2, "revision": 2})) as (url, seen):
+    with scripted(None, entry(version=2)) as (url, seen):
         async with Client(url, timeout=55, attempt_timeout=55) as client:
             earlier = [asyncio.create_task(client.get("k")) for _ in range(2)]
             await until(lambda: seen)
             assert (await client.get("k")).version == 2
             await asyncio.gather(*map(cancel, earlier))
-            await until(lambda: not any(task.get_name() == "synod" for task in asyncio.all_tasks()))
 
 
 def test_second_event_loop_is_refused(cluster):

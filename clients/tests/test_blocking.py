@@ -1,21 +1,25 @@
-"""Python's blocking client: threads, forks, arguments and its HTTP."""
+"""Python's blocking client: threads, forks, signals, arguments, and the bytes of its channels."""
 
-import contextlib
-import json
+import itertools
+import signal
 import socket
 import ssl
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import synod
 from harness import PATIENCE, ROOT, Link, in_background, run, wait_for
-from scripted import done, refusal, response, scripted
-from synod import _http, _settings, _threads
+from scripted import ANSWER, FROZEN, LOST, accepted, done, entry, event, frame, refusal, response, scripted
 
-ENTRY = json.dumps({"key": "k", "value": "v", "version": 1, "revision": 1}).encode()
-CHUNKED = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
+LEASE = response({"id": "1", "hold": "lease"}, 201)
+
+
+def run_program(cluster, program):
+    variables = {"SYNOD_URLS": cluster.urls(), "PYTHONPATH": str(ROOT / "clients/python/src")}
+    return run(sys.executable, "-B", "-Wignore::DeprecationWarning", "-c", program, **variables)
 
 
 @pytest.fixture
@@ -35,7 +39,106 @@ def test_forked_child_leaves_the_parents_lock(cluster):
             else:
                 assert not lock.held
     """
-    run(sys.executable, "-Bc", program, SYNOD_URLS=cluster.urls(), PYTHONPATH=str(ROOT / "clients/python/src"))
+    run_program(cluster, program)
+
+
+def test_fork_beside_busy_threads(cluster):
+    program = """if True:
+        import os, threading, synod
+        retries = []
+        client = synod.Client(attempt_timeout=20, on_retry=retries.append)
+        events = client.watch("forks/parent", after=client.put("forks/parent", "0") - 1)
+        next(events)
+
+        def count():
+            for _ in range(150):
+                client.incr("forks/parent")
+
+        threads = [threading.Thread(target=count) for _ in range(4)]
+        for thread in threads:
+            thread.start()
+        for number in range(1, 11):
+            if not (child := os.fork()):
+                with client.lock("forks"):
+                    is_right = client.incr("forks/child") == number and next(events).changes[0].value == "1"
+                events.close()
+                client.close()
+                os._exit(not is_right)
+            assert os.waitpid(child, 0)[1] == 0
+        assert [next(events).changes[0].value for _ in range(600)] == [str(n + 1) for n in range(600)]
+        assert not retries
+    """
+    run_program(cluster, program)
+
+
+def test_calls_leave_no_thread(client):
+    before = set(threading.enumerate())
+    next(client.watch("threads", after=client.put("threads", "") - 1))
+    wait_for("the dials have ended", lambda: set(threading.enumerate()) <= before)
+
+
+def test_threads_get_their_own_answers(cluster):
+    def count(name):
+        return [(client.incr(name), client.get(name).value) for _ in range(30)]
+
+    retries = []
+    with (
+        Link(cluster) as link,
+        synod.Client(link.urls, attempt_timeout=20, on_retry=retries.append) as client,
+        ThreadPoolExecutor(32) as threads,
+    ):
+        results = list(threads.map(count, [f"own/{number}" for number in range(32)]))
+    assert results == [[(number, str(number)) for number in range(1, 31)]] * 32
+    assert (retries, len(link.accepted)) == ([], 1)
+
+
+def test_interrupts_harm_no_other_thread(cluster):
+    program = """if True:
+        import random, signal, threading, time, synod
+        client = synod.Client(timeout=55, attempt_timeout=20, calls_max=1000)
+        sums, is_armed = [], False
+
+        def interrupt(*_):
+            if is_armed:
+                raise KeyboardInterrupt
+
+        other = threading.Thread(target=lambda: sums.extend(client.incr("steady") for _ in range(500)))
+        other.start()
+        signal.signal(signal.SIGALRM, interrupt)
+        random.seed(1)
+        began = time.monotonic()
+        for _ in range(500):
+            try:
+                is_armed = True
+                signal.setitimer(signal.ITIMER_REAL, random.uniform(0.00001, 0.002))
+                while True:
+                    assert client.get("interrupted") is None
+            except KeyboardInterrupt:
+                is_armed = False
+        other.join()
+        assert sums == list(range(1, 501)) and time.monotonic() - began < 20
+    """
+    run_program(cluster, program)
+
+
+def test_signal_handler_calls_the_client_of_its_thread():
+    def handle(*_):
+        results.append(client.get("inner").value)
+
+    def answer(call):
+        if len(seen) == 1:
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+            wait_for("the handler has its answer", lambda: results)
+        return entry(call.subject.decode())
+
+    results = []
+    previous = signal.signal(signal.SIGUSR1, handle)
+    try:
+        with scripted(answer) as (url, seen), synod.Client(url, timeout=20, attempt_timeout=20) as client:
+            results.append(client.get("outer").value)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    assert results == ["inner", "outer"]
 
 
 def test_release_after_close(client, cluster):
@@ -60,8 +163,8 @@ def test_waiters_have_left_after_close(client, cluster, monkeypatch):
         with pytest.raises(synod.NotDoneError, match="closed"):
             client.lock("exit", ttl=600)
 
-    for module in ("_client", "_lock"):
-        monkeypatch.setattr(f"synod.{module}.CLEANUP_SECONDS_MAX", PATIENCE, raising=False)
+    for module in ("_transport", "_lock"):
+        monkeypatch.setattr(f"synod.{module}.CLEANUP_SECONDS_MAX", PATIENCE)
     cluster.write({"op": "put", "key": "lock/exit", "value": ""})
     for _ in range(40):
         in_background(wait)
@@ -81,8 +184,7 @@ def test_lost_lock(client):
 
 
 def test_lost_lock_without_renewals():
-    lease, held = response({"id": "lock/k/1"}), response({"held": True, "token": 1})
-    with scripted(lease, held, None) as (url, _), synod.Client(url) as client:
+    with scripted(done(), done(), None) as (url, _), synod.Client(url) as client:
         lock = client.lock("k", ttl=1)
         assert lock.wait_lost(PATIENCE)
         with pytest.raises(synod.LockLostError):
@@ -96,19 +198,19 @@ def test_block_of_a_lease_reports_an_unnoticed_loss(client):
         lease.release()
 
     with (
-        scripted(response({"id": "1"}), None) as (url, _),
+        scripted(LEASE, None) as (url, _),
         synod.Client(url) as silent,
         pytest.raises(synod.LeaseLostError),
         silent.lease(0.5),
     ):
         time.sleep(0.5)
-    with scripted(response({"id": "1"}), None) as (url, _), synod.Client(url) as silent, silent.lease(0.5) as lease:
+    with scripted(LEASE, None) as (url, _), synod.Client(url) as silent, silent.lease(0.5) as lease:
         assert lease.wait_lost(PATIENCE)
 
 
 def test_lock_wait_ends_in_an_outage():
     with (
-        scripted(response({"id": "lock/k/1"}), None) as (url, _),
+        scripted(LEASE, None) as (url, _),
         synod.Client(url, timeout=55, attempt_timeout=0.5) as client,
     ):
         began = time.monotonic()
@@ -117,12 +219,11 @@ def test_lock_wait_ends_in_an_outage():
         assert time.monotonic() - began < 25
 
 
-def test_dead_connections_cost_one_retry(cluster, monkeypatch):
-    monkeypatch.setattr("synod._pool.UNCHECKED_SECONDS", PATIENCE)
+def test_dead_connection_costs_one_retry(cluster, monkeypatch):
+    monkeypatch.setattr("synod._channel.UNCHECKED_SECONDS", PATIENCE)
     retries = []
     with Link(cluster) as link, synod.Client(link.urls, attempt_timeout=10, on_retry=retries.append) as client:
-        with ThreadPoolExecutor(8) as threads:
-            wait_for("several connections", lambda: list(threads.map(client.incr, "abcdefgh")) and link.accepted[3:])
+        client.incr("cut")
         link.cut()
         link.is_cut = False
         assert client.get("none") is None
@@ -144,29 +245,26 @@ def test_write_inside_on_retry(calls_max: int) -> None:
 
 
 def test_closed_idle_connection_is_no_attempt(cluster, monkeypatch):
-    monkeypatch.setattr("synod._pool.UNCHECKED_SECONDS", 0)
-    with Link(cluster) as link, synod.Client(link.urls) as client:
+    monkeypatch.setattr("synod._channel.UNCHECKED_SECONDS", 0)
+    retries = []
+    with Link(cluster) as link, synod.Client(link.urls, on_retry=retries.append) as client:
         client.put("idle", "")
         link.cut()
         wait_for("the connection is closed", lambda: not link.open_connections())
         link.is_cut = False
         with pytest.raises(synod.NotDoneError):
             client.put("k" * 2000, "")
-
-
-def test_old_ticket_is_dropped(monkeypatch):
-    monkeypatch.setattr("synod._transport.TICKET_SECONDS_MAX", 0)
-    with scripted(done("A")) as (url, seen), synod.Client(url) as client:
-        assert [client.put("k", ""), client.put("k", "")] == [1, 1]
-    assert (seen[1].path, seen[1].ticket) == ("/v1/txn", None)
+        assert not retries
 
 
 def test_follow_yields_revisions_that_arrive_together(monkeypatch):
     monkeypatch.setattr("synod._watch.LAG_MAX", PATIENCE)
-    events = b"".join(b'event: change\ndata: {"revision":%d}\n\n' % number for number in range(3))
-    with scripted(b"HTTP/1.0 200 OK\r\n\r\n" + events) as (url, _), synod.Client(url) as client:
+    with (
+        scripted([event("progress", 1), event("change", 2), event("change", 3)]) as (url, _),
+        synod.Client(url) as client,
+    ):
         copies = client.follow("")
-        assert [next(copies).revision for _ in range(3)] == [0, 1, 2]
+        assert [next(copies).revision for _ in range(3)] == [1, 2, 3]
 
 
 def test_wrong_arguments(client):
@@ -179,6 +277,7 @@ def test_wrong_arguments(client):
         ("at is", lambda: client.get("k", at="1&raw")),
         ("TTL", lambda: client.expire("k", 0)),
         ("wait", lambda: client.lock("k", wait=float("nan"))),
+        ("holders", lambda: client.lock("k", holders=0)),
         ("str or bytes", lambda: client.delete_prefix(None)),
     ]:
         with pytest.raises((TypeError, ValueError), match=cause):
@@ -216,75 +315,61 @@ def test_loose_arguments_of_released_programs(cluster, monkeypatch):
 
 
 @pytest.fixture
-def dead_first_address(monkeypatch):
-    connect = socket.create_connection
-    monkeypatch.setattr("socket.create_connection", lambda address, timeout: time.sleep(timeout) or connect(address))
+def slow_lookup(monkeypatch):
+    lookup = socket.getaddrinfo
+    monkeypatch.setattr("socket.getaddrinfo", lambda *it, **options: time.sleep(0.5) or lookup(*it, **options))
 
 
-def test_slow_connection_leaves_the_node_its_time(cluster, dead_first_address):
-    with synod.Client(cluster.urls(), attempt_timeout=0.2) as client:
-        assert client.incr("slow") == 1
+def test_slow_lookup_serves_a_later_attempt(slow_lookup):
+    with scripted(done()) as (url, _), synod.Client(url, attempt_timeout=0.2) as client:
+        assert client.put("k", "") == 1
 
 
-def test_nothing_is_sent_after_the_timeout(dead_first_address):
+def test_nothing_is_sent_after_the_timeout(slow_lookup):
     with scripted(done()) as (url, seen), synod.Client(url, timeout=0.1) as client:
         with pytest.raises(synod.UnavailableError):
             client.put("k", "")
+        wait_for("the dial goes on", lambda: seen.upgrades)
         assert not seen
 
 
-def test_connection_made_too_late_is_closed(dead_first_address):
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        url = f"http://127.0.0.1:{server.getsockname()[1]}"
-        with synod.Client(url, timeout=0.1) as client:
-            with pytest.raises(synod.UnavailableError):
-                client.put("k", "")
-            with server.accept()[0] as accepted:
-                accepted.settimeout(10)
-                assert accepted.recv(1) == b""
+def test_channel_that_opens_after_close_is_closed(cluster, slow_lookup):
+    with Link(cluster) as link:
+        with synod.Client(link.urls, timeout=0.1) as client, pytest.raises(synod.UnavailableError):
+            client.put("k", "")
+        wait_for("it has opened", lambda: link.accepted)
+        wait_for("it has closed", lambda: not link.open_connections())
 
 
-def test_responses_of_proxies(monkeypatch):
-    connect, connections = socket.create_connection, []
-    monkeypatch.setattr("socket.create_connection", lambda *it: connections.append(it) or connect(*it))
-    last = done().replace(b"\r\n", b"\r\nConnection: TE, Close\r\n", 1)
+def test_interim_response_of_a_proxy():
     with (
-        scripted(b"HTTP/1.1 100 Continue\r\n\r\n" + last) as (url, _),
-        synod.Client(url, attempt_timeout=10) as client,
+        scripted(done(), upgrade=b"HTTP/1.1 100 Continue\r\n\r\n" + accepted()) as (url, _),
+        synod.Client(url) as client,
     ):
-        assert [client.put("k", ""), client.put("k", "")] == [1, 1]
-    # The thread of an earlier test may still be trying to revoke its lease.
-    assert sum(url == "http://{}:{}".format(*address) for address, _ in connections) == 2
+        assert client.put("k", "") == 1
 
 
-def test_malformed_responses_are_retried():
-    malformed = [
+def test_malformed_bytes_are_retried():
+    upgrades = [
         b"-ERR unknown command\r\n\r\n",
-        b"HTTP/1.1 200 OK\r\n" + b"x" * 70_000,
-        b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
-        b"HTTP/1.0 200 OK\r\nContent-Length: 999\r\n\r\n" + ENTRY,
-        CHUNKED + b"-5\r\n",
+        b"HTTP/1.1 200 OK\r\n" + b"x" * 200_000,
+        b"HTTP/1.1 503 -\r\nContent-Length: many\r\n\r\n",
+        b"HTTP/1.0 503 -\r\nContent-Length: 999\r\n\r\n{}",
     ]
+    answer = frame(ANSWER, 1, bytes(50))
+    frames = [b"\xff" * 20, bytes(20), answer[:-1] + b"x", frame(ANSWER, 1, b""), [answer[:30], LOST]]
     retries = []
     with (
-        scripted(*malformed, b"HTTP/1.0 200 OK\r\n\r\n" + ENTRY) as (url, _),
-        synod.Client([url] * 6, on_retry=retries.append) as client,
+        scripted(*frames, entry("v"), upgrade=[*upgrades, accepted()]) as (url, _),
+        synod.Client(url, attempt_timeout=10, timeout=55, on_retry=retries.append) as client,
     ):
         assert client.get("k").value == "v"
-    assert [error.code for error in retries] == ["network"] * len(malformed)
+    assert [error.code for error in retries] == ["network"] * (len(upgrades) + len(frames))
 
 
-def test_chunks_may_pause_at_any_byte():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        node = _settings.Node(f"http://127.0.0.1:{server.getsockname()[1]}")
-        connection = _http.Connection(node, None, PATIENCE, time.monotonic() + PATIENCE)
-        connection.buffer += CHUNKED
-        reusable, parts = [], []
-        chunks = _http.Response(connection, 0, lambda _, is_reusable: reusable.append(is_reusable))
-        for byte in b"2;x=y\r\n\r\n\r\nA\r\n0123456789\r\n0\r\nAge: 1\r\n\r\n":
-            connection.buffer.append(byte)
-            with contextlib.suppress(TimeoutError):
-                parts.append(_threads.run(chunks.read(0)))
-        chunks.close()
-        connection.close()
-    assert (b"".join(parts), parts.index(b""), reusable) == (b"\r\n0123456789", 12, [True])
+def test_frames_may_pause_at_any_byte():
+    answers = frame(ANSWER, 99, bytes(10)) + frame(ANSWER, 1, (200).to_bytes(2) + bytes(8) + entry("slow").body)
+    pause = itertools.repeat(lambda _: time.sleep(0.002))
+    script = [part for pair in zip(map(int.to_bytes, answers), pause, strict=False) for part in pair]
+    with scripted([*script, FROZEN]) as (url, _), synod.Client(url, attempt_timeout=10) as client:
+        assert client.get("k").value == "slow"

@@ -17,10 +17,8 @@ KINDS = {
 
 
 def result_of(kind: str, code: str, end: str = "", silence_ms: str = "0") -> Result:
-    if kind == "fetched":
-        return Result(None, has_ticket=code == "ticket")
     error = KINDS[kind](code, "")
-    return Result(error, is_late=end == "late", is_cancelled=end == "cancelled", silence=int(silence_ms) / 1000)
+    return Result(error, end in ("closing", "late"), end == "late", end == "cancelled", int(silence_ms) / 1000)
 
 
 def described(step: Step) -> str:
@@ -28,15 +26,14 @@ def described(step: Step) -> str:
         step.leaves and "leave",
         step.pause and f"pause {step.pause * 1000:.0f}",
         step.state.patience() > 1 and f"patience {step.state.patience()}",
-        "stop" if step.is_final else f"{step.state.form} to {step.state.node}",
+        "stop" if step.is_final else f"{'settle' if step.state.settles else 'send'} to {step.state.node}",
     ]
     return ", ".join(filter(None, parts))
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case["name"])
 def test_rule(case: dict) -> None:
-    form, call = case["call"].split()
-    state = State(case["nodes"], 0, call == "write", form)
+    state = State(case["nodes"], 0, case["call"] == "write")
     for result, expected in case["steps"]:
         step = next_step(state, result_of(*result.split()))
         assert described(step) == expected

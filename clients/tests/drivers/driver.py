@@ -14,6 +14,7 @@ from synod import If, Op
 kept = None
 many = []
 seen = []
+resumed = threading.Event()
 
 
 def hexed(text):
@@ -30,10 +31,21 @@ def shown(result):
     return result and [hexed(result.value), result.version, result.ttl is not None]
 
 
-def note_events(events):
+def note_events(events, stalls=False):
     with contextlib.suppress(synod.CompactedError):
         for event in events:
             seen.append(event.revision)
+            if stalls:
+                resumed.wait()
+
+
+def note_lock(client, name, ttl):
+    with client.lock(name, ttl=ttl, strict=False):
+        seen.append(name)
+
+
+def in_background(function, *arguments):
+    threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
 def release(lease):
@@ -46,6 +58,27 @@ def run(client, op, key, value, n):
     match op:
         case "get" | "get_at":
             return shown(client.get(key, at=n or None))
+        case "get_stale":
+            return shown(client.get(key, stale=True))
+        case "get_size":
+            return len(client.get(key).value)
+        case "put_size":
+            return client.put(key, b"x" * n)
+        case "why":
+            try:
+                client.get(key)
+            except synod.SynodError as error:
+                return error.message
+        case "list_names":
+            return [[hexed(entry.key), hexed(entry.value)] for entry in client.list(key, keys_only=True)]
+        case "list_stale":
+            return [hexed(entry.key) for entry in client.list(key, limit=n or None, stale=True)]
+        case "follow_stale":
+            for values in client.follow(key, stale=True):
+                say([values.revision, {hexed(name): hexed(text) for name, text in values.items()}, values.is_stale])
+        case "seat" | "try_seat":
+            kept = getattr(client, op.replace("seat", "lock"))(key.decode(), ttl=n / 1000, holders=int(value))
+            return kept and [kept.token, kept.seat]
         case "gets":
             return [shown(result) for result in client.get_together(key.split(b" "))]
         case "type":
@@ -118,7 +151,14 @@ def run(client, op, key, value, n):
                 say([event.revision, {hexed(it.key): hexed(it.value) for it in event.changes}, event.is_initial])
         case "watch_many":
             for _ in range(n):
-                threading.Thread(target=note_events, args=[client.watch(key, after=int(value))], daemon=True).start()
+                in_background(note_events, client.watch(key, after=int(value)))
+        case "stalled_watch":
+            in_background(note_events, client.watch(key, prefix=True, after=n), True)
+        case "resume":
+            resumed.set()
+        case "wait_many":
+            for _ in range(int(value)):
+                in_background(note_lock, client, key.decode(), n / 1000)
         case "seen":
             return len(seen)
         case "follow" | "slow_follow":

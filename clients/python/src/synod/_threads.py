@@ -67,9 +67,11 @@ class ThreadChannel(Channel):
                         timeout = max(until - time.monotonic(), 0)
                         call.waiter.get(timeout=timeout if timeout < threading.TIMEOUT_MAX else None)
                 if call.answers or time.monotonic() >= until:
-                    return
-        finally:
+                    break
             self._leave(call)
+        except BaseException:  # unlike `finally`, this also covers a `KeyboardInterrupt` within `_leave`
+            self._leave(call)
+            raise
 
     def _enter(self, call: Call) -> bool:
         """Makes the caller the reader or a sleeper. Returns whether it must wait."""
@@ -128,7 +130,7 @@ class ThreadChannel(Channel):
                 if self._unsent or self._outbox:
                     self._flush()
             except BaseException as error:  # bytes may be lost
-                # A signal handler may raise `TimeoutError`, which a socket's own would have an error number.
+                # The `TimeoutError` of a signal handler has no error number, and must reach the program.
                 if isinstance(error, OSError) and (error.errno or isinstance(error, ConnectionError)):
                     return self.fail(Failure("network", str(error)))
                 self.fail(INTERRUPTED)

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"log"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -23,38 +25,63 @@ func main() {
 		words = []string{"echo"}
 	}
 	client, err := synod.New(synod.Config{})
-	for ; err == nil || synod.IsOutage(err); time.Sleep(time.Second) {
-		err = runOldest(ctx, client, words)
+	for err == nil || synod.IsOutage(err) {
+		var hasMore bool
+		if hasMore, err = work(ctx, client, words); !hasMore {
+			time.Sleep(time.Second)
+		}
 	}
 	log.Fatal(err)
 }
 
-func runOldest(ctx context.Context, client *synod.Client, words []string) error {
-	count := 0
-	for job, err := range client.List(ctx, "jobs/") {
-		if err == nil {
-			err = run(ctx, client, job, words)
+// work runs up to 100 jobs, and none of them twice. It reports whether it could go on.
+func work(ctx context.Context, client *synod.Client, words []string) (bool, error) {
+	failed := map[string]bool{}
+	for range 100 {
+		job, lock, err := take(ctx, client, maps.Clone(failed))
+		if lock == nil {
+			return false, err
 		}
-		if err != nil && !errors.Is(err, synod.ErrLockHeld) && !errors.Is(err, synod.ErrNotFound) {
-			return err
-		}
-		if count++; count == 100 {
-			break
+		if err := run(ctx, client, job, lock, words, failed); err != nil {
+			return false, err
 		}
 	}
-	return nil
+	return len(failed) == 0, nil
 }
 
-func run(ctx context.Context, client *synod.Client, job synod.Entry, words []string) error {
-	lock, err := client.TryLock(ctx, job.Key, synod.LockOptions{TTL: 5 * time.Second})
+// take locks the oldest free job. The workers line up for that, or they would all race for the same one.
+func take(ctx context.Context, client *synod.Client, taken map[string]bool) (synod.Entry, *synod.Lock, error) {
+	options := synod.LockOptions{TTL: 5 * time.Second}
+	line, err := client.Lock(ctx, "jobs/line", options)
 	if err != nil {
-		return err
+		return synod.Entry{}, nil, err
 	}
+	defer line.Release()
+
+	// The locks are read first, because a finished job is deleted before its lock.
+	for lock, err := range client.List(ctx, "lock/jobs/") {
+		if err != nil {
+			return synod.Entry{}, nil, err
+		}
+		taken[strings.TrimPrefix(lock.Key, "lock/")] = true
+	}
+	for job, err := range client.ListWith(ctx, "jobs/", synod.ListOptions{Limit: len(taken) + 1}) {
+		if err != nil {
+			return job, nil, err
+		}
+		if !taken[job.Key] {
+			if lock, err := client.TryLock(ctx, job.Key, options); !errors.Is(err, synod.ErrLockHeld) {
+				return job, lock, err
+			}
+		}
+	}
+	return synod.Entry{}, nil, nil
+}
+
+func run(
+	ctx context.Context, client *synod.Client, job synod.Entry, lock *synod.Lock, words []string, failed map[string]bool,
+) error {
 	defer lock.Release()
-	// Another worker may have finished the job since the list.
-	if _, err := client.Get(ctx, job.Key); err != nil {
-		return err
-	}
 	running, kill := context.WithCancel(ctx)
 	defer kill()
 	defer context.AfterFunc(lock.Context(), kill)()
@@ -62,9 +89,10 @@ func run(ctx context.Context, client *synod.Client, job synod.Entry, words []str
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
 	if err := command.Run(); err != nil {
 		log.Printf("%s: %v", job.Key, err) // it runs again
+		failed[job.Key] = true
 		return nil
 	}
 	done := []synod.Op{synod.OpDelete(job.Key), synod.OpIncr("jobs-done", 1)}
-	_, err = client.Txn(ctx, synod.Txn{If: []synod.Cond{lock.Fence}, Then: done})
+	_, err := client.Txn(ctx, synod.Txn{If: []synod.Cond{lock.Fence, synod.IfExists(job.Key)}, Then: done})
 	return err
 }
