@@ -18,7 +18,7 @@ KINDS = {
 
 def result_of(kind: str, code: str, end: str = "", silence_ms: str = "0") -> Result:
     error = KINDS[kind](code, "")
-    return Result(error, end in ("closing", "late"), end == "late", end == "cancelled", int(silence_ms) / 1000)
+    return Result(error, end == "closing", end == "late", end == "cancelled", int(silence_ms) / 1000)
 
 
 def described(step: Step) -> str:

@@ -51,14 +51,17 @@ class Lanes:
     async def open(self, lane: int, node: int, patience: float, deadline: float) -> Channel | SynodError:
         """After a census, the channel may lead to another node."""
         if len(self._settings.nodes) > 1 and not self._settings.cluster:
-            census = await self._join(CENSUS, lambda it: self._take_census(it, lane, patience), patience, deadline)
-            if not (census.channel or census.done.is_set() and self._settings.cluster):
+            census = self._share(CENSUS, lambda it: self._take_census(it, lane, patience))
+            await census.done.wait(min(patience, deadline - time.monotonic()))
+            if not self._settings.cluster:
                 return self._error_of(census, node)
             node = self.nodes[lane]
 
-        if channel := self.find(lane, node):
-            return channel
-        shared = await self._join((lane, node), lambda it: self._dial(it, lane, node, patience), patience, deadline)
+        with self._mutex:
+            if channel := self.find(lane, node):
+                return channel
+            shared = self._share((lane, node), lambda it: self._dial(it, lane, node, patience))
+        await shared.done.wait(min(patience, deadline - time.monotonic()))
         return shared.channel or self._error_of(shared, node)
 
     def note_log_time(self, log_time: int) -> None:
@@ -96,7 +99,7 @@ class Lanes:
         self._is_closed = True
         self._close_spare_channels()
 
-    async def _join(self, place: Place, work: Callable[[Dial], Job], patience: float, deadline: float) -> Dial:
+    def _share(self, place: Place, work: Callable[[Dial], Job]) -> Dial:
         async def run(shared: Dial) -> None:
             try:
                 await work(shared)
@@ -114,24 +117,20 @@ class Lanes:
                 except BaseException:
                     self._dials.pop(place, None)
                     raise
-        await shared.done.wait(min(patience, deadline - time.monotonic()))
-        return shared
+            return shared
 
     def _error_of(self, shared: Dial, node: int) -> SynodError:
         timeout = UnavailableError("timeout", f"{self._settings.nodes[node].authority}: timed out")
         return copy.copy(shared.errors.get(node, timeout))  # each caller raises its own
 
     async def _take_census(self, shared: Dial, lane: int, patience: float) -> None:
-        if chosen := await Census(self._settings, self._runtime, shared.errors).take(patience):
+        # Another thread's census may have ended just before this one began.
+        census = Census(self._settings, self._runtime, shared.errors)
+        if not self._settings.cluster and (chosen := await census.take(patience)):
             self.nodes = [chosen[0] for _ in LANES]
             await self._adopt(shared, lane, *chosen)
 
     async def _dial(self, shared: Dial, lane: int, node: int, patience: float) -> None:
-        # Another thread's dial may have ended just before this one began.
-        shared.channel = self.find(lane, node)
-        if shared.channel:
-            return
-
         result = await self._runtime.offload(lambda: dial(self._settings, self._settings.nodes[node], patience))
         if isinstance(result, Link):
             await self._adopt(shared, lane, node, result)
