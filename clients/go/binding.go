@@ -2,7 +2,6 @@ package synod
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"regexp"
 	"strings"
@@ -11,7 +10,7 @@ import (
 
 var clusterID = regexp.MustCompile(`^[0-9a-fA-F]{16}$`)
 
-// binding is the cluster that a client stays with: the pinned one, or else the first that answers.
+// binding is the cluster that a client stays with: the pinned one, or else that of the census.
 type binding struct {
 	bound atomic.Pointer[string] // nil: there is no pin, and no answer yet
 }
@@ -51,21 +50,10 @@ func (b *binding) cluster() string {
 	return ""
 }
 
-// check takes the cluster that a response names. After an error, the response must not be used.
-func (b *binding) check(status int, cluster string) error {
-	// A node that cannot serve this client says nothing about where its data is.
-	switch status {
-	case http.StatusUnauthorized, http.StatusMisdirectedRequest, http.StatusServiceUnavailable:
-		return nil
+// admits reports whether the client may use this cluster, and binds it to that if it has none yet.
+func (b *binding) admits(cluster string) bool {
+	if b.bound.Load() == nil {
+		b.bound.CompareAndSwap(nil, new(cluster))
 	}
-	if cluster == "" || cluster == b.cluster() {
-		return nil
-	}
-
-	first := cluster // only this copy needs the heap
-	b.bound.CompareAndSwap(nil, &first)
-	if bound := b.cluster(); bound != first {
-		return fmt.Errorf("the node belongs to cluster %s, but this client uses %s", first, bound)
-	}
-	return nil
+	return b.cluster() == cluster
 }

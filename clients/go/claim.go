@@ -5,105 +5,119 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"time"
 )
 
-// The longest wait of one lock request. A paused node is noticed only after it.
-const pollMax = 5 * time.Second
+const (
+	foreverMs = 1_000_000_000_000
+	// A lock that is released sooner pays nothing for its guard.
+	guardDelay = 250 * time.Millisecond
+	// How long a caller that has given up is kept waiting for the revocation of its place in the queue.
+	withdrawalMax = time.Second
+)
 
-// A parked waiter repeats its request now and then, because it can reach the head of the queue if someone deletes the
-// places of others. A node reads the whole queue for that, so only about this many do it in the time of one poll.
-const rechecksPerPoll = 32
+var hostname = sync.OnceValue(func() string {
+	name, _ := os.Hostname() // the holder may be empty
+	return name
+})
 
-// waitInLine waits for a lock until it has it, or has lost its lease or its place.
-func (c *Client) waitInLine(ctx context.Context, name string, options LockOptions) (*Lock, error) {
-	w := c.lockTurns.enter(name)
-	defer c.lockTurns.leave(w)
-	return c.claim(ctx, name, options, w)
-}
-
-// claim asks for a lock with one lease. Without a waiter, it asks once.
-func (c *Client) claim(ctx context.Context, name string, options LockOptions, w *waiter) (lock *Lock, err error) {
-	host, _ := os.Hostname() // the holder may be empty
-	holder := cmp.Or(options.Holder, host)
+// claim asks for a lock with one lease. It fails with ErrUnavailable if that has expired.
+func (c *Client) claim(ctx context.Context, name string, options LockOptions, waits bool) (*Lock, error) {
 	ttl := cmp.Or(options.TTL, 10*time.Second)
-	id := ""
-	var joined int64
-	defer func() {
-		if lock == nil && id != "" {
-			c.withdraw(id)
-		}
-	}()
+	granted, _, err := c.grant(ctx, "lock/"+name+"/", ttl)
+	if err != nil {
+		return nil, err
+	}
+	id := granted.ID + string(granted.IDBytes)
+
+	holder := strings.ToValidUTF8(cmp.Or(options.Holder, hostname()), "\ufffd")
+	body := object{}.with("lease", id).with("holder", holder).withJSON("keep_place", waits)
+	if options.Holders != 0 {
+		body = body.withJSON("holders", options.Holders)
+	}
+	if waits {
+		body = body.withJSON("wait_ms", int64(foreverMs))
+	}
+	r := c.leaseRequest(methodPost, "/v1/locks/", name, ttl)
+	r.body = body.encode()
+	r.waits = waits
+
 	for {
-		if w != nil && w.joinTurn != nil {
-			select {
-			case <-w.joinTurn:
-			case <-ctx.Done():
-				return nil, canceled(ctx)
-			}
-		}
-		if err = nil; id == "" {
-			id, _, err = c.grant(ctx, "lock/"+name+"/", ttl)
-		}
-		var reply *response
-		if err == nil {
-			reply, err = c.ask(ctx, name, holder, id, ttl, w)
-		}
-		var failure *Error
+		held, renewed, err := c.ask(ctx, r, ttl)
+		failure, _ := errors.AsType[*Error](err)
 		switch {
-		case err == nil && reply.Held:
-			lease := c.keep(id, ttl, reply.sent, IfVersion("lock/"+name, reply.Token))
-			lease.verdict = sync.OnceValue(func() error { return lease.releaseLock(name) })
-			c.guard(heldLock{lease, "lock/" + name, reply.Token})
-			return &Lock{lease, reply.Token}, nil
-		case err == nil && w == nil:
-			return nil, newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))
-		case err == nil && joined != 0 && reply.Joined > joined:
-			return nil, newError(ErrUnavailable, "no_place", "the place in the lock's queue was deleted")
+		case err == nil && held.Held:
+			return c.newLock(name, id, ttl, held, renewed), nil
+		case err == nil && !waits:
+			err = newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))
 		case err == nil:
-			joined = cmp.Or(joined, reply.Joined)
-			c.lockTurns.endJoin(w)
-			c.awaitPollTurn(ctx, w, parkedLease{id, ttl, reply.sent})
-		case errors.As(err, &failure) && failure.Code == "no_lease":
-			id = ""
-			return nil, newError(ErrUnavailable, failure.Code, "the lease expired during the wait for the lock")
-		case w == nil || ctx.Err() != nil || !errors.Is(err, ErrUnavailable):
-			return nil, err
+			continue
+		case failure.Code == "no_lease":
+			err = newError(ErrUnavailable, failure.Code, "the lease expired during the wait for the lock")
+		case waits && ctx.Err() == nil && errors.Is(err, ErrUnavailable):
+			continue
 		}
+		c.withdraw(id, ttl)
+		return nil, err
 	}
 }
 
-func pollOf(ttl time.Duration) time.Duration { return min(ttl/100*renewAfter, pollMax) }
-
-// ask sends one lock request. It renews the lease, which keeps the place in the queue.
-func (c *Client) ask(ctx context.Context, name, holder, id string, ttl time.Duration, w *waiter) (*response, error) {
-	var poll time.Duration
-	if w.mayPoll() {
-		poll = pollOf(ttl)
+// ask sends one lock request. If it gets the lock, it also returns a time before the lock's TTL began.
+func (c *Client) ask(ctx context.Context, r request, ttl time.Duration) (reply, instant, error) {
+	result, err := c.send(ctx, r)
+	held, err := replyOf(result, err)
+	if err != nil || !held.Held || now()-result.sent <= ttl/100*renewAfter {
+		return held, result.sent, err
 	}
-	body := object{"holder": holder, "wait_ms": milliseconds(poll), "keep_place": w != nil}
-	return c.send(ctx, request{
-		path:           "/v1/locks/" + url.PathEscape(name),
-		body:           body.with("lease", id).encode(),
-		waits:          poll > 0,
-		timeout:        poll + c.config.Timeout,
-		attemptTimeout: poll + c.attemptTimeout(ttl),
+
+	// The node has renewed the lease during the wait, but the client cannot know when.
+	renewed, lost, err := c.sendRenewals(ctx, []string{held.Hold}, ttl)
+	if len(lost) > 0 {
+		err = newError(ErrNotDone, "no_lease", "the lock has ended")
+	}
+	return held, renewed, err
+}
+
+// withdraw revokes a lease, which also defeats a lock request that is still on its way. In an outage, that goes on in
+// the background.
+func (c *Client) withdraw(id string, ttl time.Duration) {
+	ctx, done := context.WithCancel(context.Background())
+	go func() {
+		defer done()
+		r := c.leaseRequest(methodDelete, "/v1/leases/", id, ttl)
+		r.attemptTimeout = 0
+		_, _ = c.send(context.Background(), r) // the lease expires anyway
+	}()
+	sleep(ctx, withdrawalMax)
+}
+
+func (c *Client) newLock(name, id string, ttl time.Duration, held reply, renewed instant) *Lock {
+	l := c.keep(id, held.Hold, ttl, renewed)
+	l.Fence = IfVersion(held.Key+string(held.KeyBytes), held.Token)
+	guard := time.AfterFunc(guardDelay, l.guard)
+	l.verdict = sync.OnceValue(func() error {
+		guard.Stop()
+		wasHeld := l.Held()
+		released, err := l.release(flagNamed) // a second run would find the lock gone
+		if !wasHeld || (err == nil && !released.Held) {
+			return newError(ErrLockLost, "lock_lost", fmt.Sprintf("someone else may have had the lock %q meanwhile", name))
+		}
+		return err
 	})
+	return &Lock{Lease: l, Token: held.Token, Seat: held.Seat}
 }
 
-// awaitPollTurn returns when the waiter may poll, or must repeat its join.
-func (c *Client) awaitPollTurn(ctx context.Context, w *waiter, lease parkedLease) {
-	if w.mayPoll() {
-		return
-	}
-	length := c.park(w, lease)
-	select {
-	case <-w.pollTurn:
-	case <-ctx.Done():
-	case <-time.After(pollOf(lease.ttl) * time.Duration(1+length/rechecksPerPoll)):
-		c.lockTurns.beginJoin(w)
+// guard ends a lock as soon as someone breaks it. The next renewal would notice that too, so a failure loses no lock.
+func (l *Lease) guard() {
+	r := l.client.leaseRequest(methodGet, fmt.Sprint("/v1/holds/?wait_ms=", int64(foreverMs)), l.hold, l.ttl)
+	r.waits = true
+	for l.ctx.Err() == nil {
+		if hold, err := replyOf(l.client.send(l.ctx, r)); err == nil && !hold.Held {
+			l.end(errGone)
+		}
+		sleep(l.ctx, guardDelay)
 	}
 }

@@ -7,21 +7,24 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	defaultURLs     = "http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503"
 	defaultCallsMax = 64
-	// The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
+	// The name of a write is valid for at most 60 s.
 	timeoutMax = 55 * time.Second
 )
 
 // Config has the settings of a client. Every field has a default. The files that the variables name are read again
 // after a failed attempt, so a running program follows a rotation.
 type Config struct {
-	// URLs are the addresses of the nodes' HTTP API. The default is SYNOD_URLS, or the local cluster.
+	// URLs are the addresses of the nodes' HTTP API. The default is SYNOD_URLS, else the nodes in SYNOD_ENDPOINTS, and else
+	// the local cluster.
 	URLs []string
 	// Secret is a user's secret. The default is SYNOD_SECRET, or the content of SYNOD_SECRET_FILE.
 	Secret string
@@ -37,7 +40,7 @@ type Config struct {
 	CallsMax int
 	// TurnTimeout is how long a call may wait for its turn. By default, it waits while other calls get answers.
 	TurnTimeout time.Duration
-	// ClusterID is the only cluster to use. The default is SYNOD_CLUSTER_ID, or else the first cluster that answers.
+	// ClusterID is the only cluster to use. The default is SYNOD_CLUSTER_ID, or else the one that the URLs lead to.
 	ClusterID string
 }
 
@@ -52,25 +55,28 @@ func New(config Config) (*Client, error) {
 		return nil, errors.New("synod: CallsMax must be positive")
 	}
 	config.Secret = cmp.Or(config.Secret, os.Getenv("SYNOD_SECRET"))
-	if len(config.URLs) == 0 {
-		config.URLs = strings.Split(cmp.Or(os.Getenv("SYNOD_URLS"), defaultURLs), ",")
-	}
-	c := &Client{config: config, created: time.Now(), calls: make(turns, config.CallsMax)}
+	config.AttemptTimeout = min(config.AttemptTimeout, timeoutMax)
+	c := &Client{config: config, lanes: new(lanes), calls: make(turns, config.CallsMax), watchRounds: make(turns, 1)}
 	c.window.target = config.AttemptTimeout / 2
 	c.window.limit = thinLinkBytes
-	c.lockTurns.byName = map[string]*line{}
-	c.lockTurns.parked = map[*waiter]parkedLease{}
-	c.releases = make(turns, releasesMax)
-	c.openings = make(turns, openingsMax)
-	c.renewals.queues = map[time.Duration]*renewalQueue{}
-	c.sentry.locks = map[heldLock]bool{}
-	for _, text := range config.URLs {
+	c.renewals.byTTL = map[time.Duration]map[*Lease]bool{}
+
+	var urls []string
+	urls, c.usesEndpoints = config.addresses()
+	for index, text := range urls {
 		address, err := parseURL(text)
-		if err != nil {
+		if err != nil && c.usesEndpoints {
+			return nil, errors.New("synod: SYNOD_ENDPOINTS is not a list such as db1:7001,db2:7001")
+		} else if err != nil {
 			return nil, fmt.Errorf("synod: %w", err)
 		}
-		c.pools = append(c.pools, newPool(address, config.CallsMax))
+		c.peers = append(c.peers, &peer{index: index, url: address})
 	}
+	for i := range c.lanes {
+		c.lanes[i].channels = make([]atomic.Pointer[channel], len(urls))
+	}
+	runtime.AddCleanup(c, (*lanes).drain, c.lanes)
+
 	if err := c.binding.pin(config.ClusterID); err != nil {
 		return nil, fmt.Errorf("synod: %w", err)
 	}
@@ -81,13 +87,33 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
+// addresses returns the URLs to use, and reports whether they are those of the nodes' main ports.
+func (config Config) addresses() ([]string, bool) {
+	endpoints := os.Getenv("SYNOD_ENDPOINTS")
+	if len(config.URLs) > 0 {
+		return config.URLs, false
+	} else if urls := os.Getenv("SYNOD_URLS"); urls != "" || endpoints == "" {
+		return strings.Split(cmp.Or(urls, defaultURLs), ","), false
+	}
+
+	scheme := "http://"
+	if config.TLS != nil || os.Getenv("SYNOD_TLS_CA") != "" {
+		scheme = "https://"
+	}
+	var urls []string
+	for endpoint := range strings.SplitSeq(endpoints, ",") {
+		urls = append(urls, scheme+strings.TrimSpace(endpoint))
+	}
+	return urls, true
+}
+
 func parseURL(text string) (*url.URL, error) {
 	if strings.Contains(text, "@") {
 		return nil, errors.New("a node's URL has no user or password: set SYNOD_SECRET")
 	}
 	u, err := url.Parse(strings.TrimRight(strings.TrimSpace(text), "/"))
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" ||
-		strings.ContainsAny(text, "?#") || strings.Contains(u.Host, ",") {
+		strings.HasSuffix(u.Host, ":") || strings.ContainsAny(text, "?#") || strings.Contains(u.Host, ",") {
 		return nil, fmt.Errorf("%q is not a URL such as http://127.0.0.1:7501", text)
 	}
 	return u, nil

@@ -26,7 +26,7 @@ func (c *Client) credentialPaths() map[string]string {
 	if c.config.Secret == "" {
 		variables = append(variables, "SYNOD_SECRET_FILE")
 	}
-	if c.config.TLS == nil && slices.ContainsFunc(c.pools, func(p *pool) bool { return p.url.Scheme == "https" }) {
+	if c.config.TLS == nil && slices.ContainsFunc(c.peers, func(p *peer) bool { return p.url.Scheme == "https" }) {
 		variables = append(variables, "SYNOD_TLS_CA")
 		if os.Getenv("SYNOD_TLS_CERT") != "" {
 			variables = append(variables, "SYNOD_TLS_CERT", "SYNOD_TLS_KEY")
@@ -77,7 +77,7 @@ func (c *Client) loadCredentials() (err error) {
 		}
 	}
 	if c.credentials.CompareAndSwap(previous, loaded) {
-		c.Close() // the idle connections have shown the previous certificate
+		c.lanes.drain() // the channels have shown the previous certificate
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (c *Client) checkSecret(secret string) error {
 	if strings.ContainsFunc(secret, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return errors.New("the secret must be one line of ASCII")
 	}
-	for _, p := range c.pools {
+	for _, p := range c.peers {
 		isLocal := slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, p.url.Hostname())
 		if secret != "" && p.url.Scheme == "http" && !isLocal {
 			return fmt.Errorf("%s would get the secret unencrypted: use https://", p.url)
@@ -109,5 +109,33 @@ func (c *Client) tlsOf(files map[string]string) (*tls.Config, error) {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
+
+	// As for the synod command, any address of a node works, so the certificate need not list the host.
+	if c.usesEndpoints && config.RootCAs != nil {
+		config.InsecureSkipVerify = true
+		config.VerifyConnection = func(state tls.ConnectionState) error { return verifyNode(state.PeerCertificates, config) }
+	}
 	return config, nil
+}
+
+// verifyNode accepts the certificate of a node, which must be of the same cluster as the client's own, if it has one.
+func verifyNode(chain []*x509.Certificate, config *tls.Config) error {
+	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
+	for _, certificate := range chain[1:] {
+		options.Intermediates.AddCert(certificate)
+	}
+	_, err := chain[0].Verify(options)
+
+	names := chain[0].URIs
+	if len(names) != 1 || names[0].Scheme != "synod" || !strings.HasPrefix(names[0].Path, "/node/") {
+		err = errors.New("it is not that of a node")
+	} else if own := config.Certificates; len(own) > 0 && len(own[0].Leaf.URIs) > 0 {
+		if cluster := own[0].Leaf.URIs[0].Host; names[0].Host != cluster {
+			err = fmt.Errorf("it is for the cluster %q, and not for %q", names[0].Host, cluster)
+		}
+	}
+	if err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
 }

@@ -39,8 +39,9 @@ type Error struct {
 	Code    string // a stable name, such as "forbidden"
 	Message string
 
-	kind  error
-	cause error // that of the context, if it has ended the operation
+	kind     error
+	cause    error // that of the context, if it has ended the operation
+	isResult bool  // the operation has run, and this is its answer
 }
 
 func (e *Error) Error() string {

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,6 +19,18 @@ const lagMax = 100 * time.Millisecond
 //
 // For many keys that change often, [Client.Watch] with [WithInitial] saves the copies.
 func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, error] {
+	return c.FollowWith(ctx, prefix, FollowOptions{})
+}
+
+// FollowOptions has the settings of [Client.FollowWith].
+type FollowOptions struct {
+	// Stale lets a program start while the cluster has no majority. If there is no first copy after the attempt timeout,
+	// one comes from any node, and has [Snapshot.IsStale]. The next copy is current.
+	Stale bool
+}
+
+// FollowWith is like [Client.Follow], with options.
+func (c *Client) FollowWith(ctx context.Context, prefix string, options FollowOptions) iter.Seq2[Snapshot, error] {
 	return func(yield func(Snapshot, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -25,6 +38,9 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, 
 		m.current = time.Now()
 		m.changed.L = &m.mutex
 		go func() { m.end(c.feed(ctx, prefix, m)) }()
+		if options.Stale {
+			defer time.AfterFunc(c.config.AttemptTimeout, func() { c.feedStale(ctx, prefix, m) }).Stop()
+		}
 		for {
 			snapshot, err := m.next()
 			if ctx.Err() != nil {
@@ -40,7 +56,7 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, 
 
 // feed passes the changes to the mirror, also while the consumer is busy. It returns the error that ends the sequence.
 func (c *Client) feed(ctx context.Context, prefix string, m *mirror) error {
-	withEmptied := func(w *watch) { w.wantsEmptied = true }
+	withEmptied := func(w *watch) { w.flags = flagEmptied }
 	for {
 		var write Event
 		for event, err := range c.Watch(ctx, prefix, WithPrefix(), WithInitial(), withEmptied) {
@@ -62,6 +78,25 @@ func (c *Client) feed(ctx context.Context, prefix string, m *mirror) error {
 	}
 }
 
+// feedStale reads the keys from any node, until the mirror has its first copy.
+func (c *Client) feedStale(ctx context.Context, prefix string, m *mirror) {
+	for ; ctx.Err() == nil && !m.hasBegun.Load(); sleep(ctx, resumePause) {
+		present := Event{IsInitial: true, isStale: true}
+		pages := pager{prefix: prefix}
+		var entries []Entry
+		var err error
+		for err == nil && !pages.isDone {
+			entries, err = pages.list(ctx, c, ListOptions{Stale: true}, pageKeys)
+			for _, entry := range entries {
+				present.Changes = append(present.Changes, Change{Key: entry.Key, Value: entry.Value, Type: entry.Type})
+			}
+		}
+		if present.Revision = pages.revision; err == nil {
+			m.push(present)
+		}
+	}
+}
+
 // mirror has the followed keys, and the updates that arrived in at most lagMax or during one copy.
 type mirror struct {
 	mutex     sync.Mutex
@@ -72,12 +107,16 @@ type mirror struct {
 	pending   []Event   // not yet in state
 	isAwaited bool      // the consumer has seen everything, and waits
 	current   time.Time // when the consumer was last up to date
+	hasBegun  atomic.Bool
 	err       error
 }
 
 func (m *mirror) push(next Event) {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
+	if m.hasBegun.Swap(true) && next.isStale {
+		return
+	}
 	if m.isAwaited {
 		m.current = time.Now()
 	}
@@ -120,7 +159,7 @@ func (m *mirror) next() (Snapshot, error) {
 func (m *mirror) copyState() Snapshot {
 	m.isCopying = true
 	m.mutex.Unlock()
-	snapshot := Snapshot{Revision: m.state.Revision, Values: maps.Clone(m.state.Values)}
+	snapshot := Snapshot{Revision: m.state.Revision, Values: maps.Clone(m.state.Values), IsStale: m.state.IsStale}
 	if len(m.state.Collections) > 0 {
 		snapshot.Collections = maps.Clone(m.state.Collections)
 	}
@@ -160,6 +199,7 @@ func (m *mirror) apply(count int) {
 			}
 		}
 		m.state.Revision = next.Revision
+		m.state.IsStale = next.isStale
 		m.isNew = true
 	}
 	clear(m.pending[:count])

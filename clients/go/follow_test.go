@@ -2,20 +2,21 @@ package synod
 
 import (
 	"fmt"
-	"net/http"
 	"testing"
 )
 
 // Even a loop without work falls behind if the map is large.
 func TestFollowSkipsWhenCopiesAreSlow(t *testing.T) {
 	const keys, changes = 100_000, 3000
-	client := clientOf(t, node(t, func(w http.ResponseWriter, _ *http.Request) {
+	client := clientOf(t, node(t, func(s served) {
+		var names []string
 		for key := range keys {
-			fmt.Fprintf(w, "event: initial\ndata: {\"changes\":[{\"change\":\"put\",\"key\":\"%d\"}]}\n\n", key)
+			names = append(names, fmt.Sprint(key))
 		}
-		fmt.Fprint(w, "event: progress\ndata: {\"revision\":0}\n\n")
-		for revision := range changes {
-			fmt.Fprintf(w, "event: change\ndata: {\"revision\":%d}\n\n", revision+1)
+		s.event(eventInitial, 0, names...)
+		s.event(eventProgress, 0)
+		for revision := range uint64(changes) {
+			s.event(eventChange, revision+1)
 		}
 	}))
 	copies := 0

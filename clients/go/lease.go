@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,27 +16,26 @@ const (
 	lostAfter  = 70
 )
 
-// So many releases run at once, beside the ordinary calls.
-const releasesMax = 64
-
 // Lease is a lease that a goroutine renews until it is released or lost.
 type Lease struct {
 	ID    string
 	Fence Cond // for transactions; it holds only while the cluster still has this lease or lock
 
 	client  *Client
+	hold    string // names the lease or lock in renewals and releases
 	ttl     time.Duration
 	ctx     context.Context
-	end     context.CancelCauseFunc
-	mutex   sync.Mutex
-	renewed time.Time
+	cancel  context.CancelCauseFunc
+	renewed atomic.Int64 // an instant before the current TTL began
+	alarm   *time.Timer  // gives the signal of a loss, whatever the renewal is doing
 	verdict func() error // releases a lock once, and remembers the result; nil for a plain lease
 }
 
 // Lock is a lock that is held.
 type Lock struct {
 	*Lease
-	Token int64 // larger than that of every earlier holder
+	Token int64 // larger than that of every earlier holder of the lock, or of the seat
+	Seat  int   // from 1 to Holders, and no other holder has it; 0 for a plain lock
 }
 
 // LockOptions has the settings of a lock. Every field has a default.
@@ -44,6 +43,8 @@ type LockOptions struct {
 	TTL    time.Duration // at least 3 s; 10 s by default
 	Holder string        // tells people who has the lock; the host name by default
 	Strict bool          // has no effect, because every lock reports its loss with [ErrLockLost]
+
+	Holders int // how many may have the lock at once, each with a seat; 0 for a plain lock
 }
 
 // Holder is who has a lock.
@@ -59,23 +60,29 @@ func (l *Lease) Context() context.Context { return l.ctx }
 // Held reports whether [Lease.Context] is still alive. It reads the clock, so it is right even just after a pause of
 // the process.
 func (l *Lease) Held() bool {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	return l.check()
-}
-
-// untilRenewal returns the time until the next renewal, which is negative while that runs.
-func (l *Lease) untilRenewal() time.Duration {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	return time.Until(l.renewed.Add(l.ttl / 100 * renewAfter))
-}
-
-func (l *Lease) check() bool {
-	if time.Since(l.renewed) >= l.ttl/100*lostAfter {
-		l.end(fmt.Errorf("%w: it could not be renewed in time", ErrLost))
+	if l.timeLeft() <= 0 {
+		l.cancel(errOverdue)
 	}
 	return l.ctx.Err() == nil
+}
+
+var errOverdue = fmt.Errorf("%w: it could not be renewed in time", ErrLost)
+
+func (l *Lease) timeLeft() time.Duration {
+	return instant(l.renewed.Load()) + l.ttl/100*lostAfter - now()
+}
+
+// extend notes a renewal, unless the lease is lost already.
+func (l *Lease) extend(sent instant) {
+	if l.Held() {
+		l.renewed.Store(int64(sent))
+		l.alarm.Reset(l.timeLeft())
+	}
+}
+
+func (l *Lease) end(cause error) {
+	l.cancel(cause)
+	l.client.renewals.put(l)
 }
 
 // Release revokes the lease, which deletes its keys. It takes no context, so that it also works in a program that is
@@ -85,43 +92,37 @@ func (l *Lease) Release() error {
 	if l.verdict != nil {
 		return l.verdict()
 	}
-	l.end(nil)
-	_, err := l.client.sendRelease(l.client.revocation(l.ID, l.ttl))
+	_, err := l.release(0)
 	return err
 }
 
-// releaseLock also checks the fence, because someone may have deleted the lock just now.
-func (l *Lease) releaseLock(name string) error {
-	wasHeld := l.Held()
+func (l *Lease) release(flags byte) (reply, error) {
 	l.end(nil)
-	revoke := []Op{opRevoke(l.ID)}
-	result, err := l.client.sendRelease(request{
-		path:    "/v1/txn",
-		body:    Txn{If: []Cond{l.Fence}, Then: revoke, Else: revoke}.body(),
-		once:    true, // a second run would find the fence false
-		timeout: min(l.client.config.Timeout, l.ttl),
-	})
-	if !wasHeld || (err == nil && !result.Held) {
-		return newError(ErrLockLost, "lock_lost", fmt.Sprintf("someone else may have had the lock %q meanwhile", name))
-	}
-	return err
+	l.alarm.Stop()
+	r := l.client.leaseRequest(methodDelete, "/v1/holds/", l.hold, l.ttl)
+	r.flags = flags
+	r.timeout = min(l.client.config.Timeout, l.ttl)
+	r.attemptTimeout = 0
+	return replyOf(l.client.send(context.Background(), r))
 }
 
 // Lease creates a lease that renews itself, also after ctx has ended. Its id begins with prefix, which the user must
 // have rights to write.
 func (c *Client) Lease(ctx context.Context, prefix string, ttl time.Duration) (*Lease, error) {
-	id, sent, err := c.grant(ctx, prefix, ttl)
+	granted, sent, err := c.grant(ctx, prefix, ttl)
 	if err != nil {
 		return nil, err
 	}
-	return c.keep(id, ttl, sent, Cond{object{}.with("lease", id)}), nil
+	l := c.keep(granted.ID+string(granted.IDBytes), granted.Hold, ttl, sent)
+	l.Fence = Cond{object{}.with("lease", l.ID)}
+	return l, nil
 }
 
 // Lock waits in a lock's queue, through any outage, until it has the lock or ctx ends. The lock outlives ctx.
 func (c *Client) Lock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
 	for {
-		lock, err := c.waitInLine(ctx, name, options)
-		if !errors.Is(err, ErrUnavailable) { // otherwise, the waiter has lost its lease or its place
+		lock, err := c.claim(ctx, name, options, true)
+		if !errors.Is(err, ErrUnavailable) { // otherwise, the waiter has lost its lease
 			return lock, err
 		}
 		if ctx.Err() != nil {
@@ -133,7 +134,7 @@ func (c *Client) Lock(ctx context.Context, name string, options LockOptions) (*L
 // TryLock is like [Client.Lock], but fails with [ErrLockHeld] if the lock is taken, and with [ErrUnavailable] in an
 // outage.
 func (c *Client) TryLock(ctx context.Context, name string, options LockOptions) (*Lock, error) {
-	return c.claim(ctx, name, options, nil)
+	return c.claim(ctx, name, options, false)
 }
 
 // WithLock waits for a lock, calls work, and releases the lock. The context of work also ends when the lock is lost.
@@ -158,83 +159,46 @@ func (c *Client) WithLock(
 
 // LockHolder returns who has a lock. If it is free, the error is [ErrNotFound].
 func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
-	found, err := c.find(ctx, "lock/"+name, "")
+	found, created, err := c.get(ctx, "/v1/keys/", "lock/"+name)
 	if err != nil {
 		return Holder{}, err
 	}
 
-	holder := found.value()
+	holder := found.Value
 	if end := strings.LastIndex(holder, ",id="); end >= 0 {
 		holder = holder[:end]
 	}
-	return Holder{holder, found.Created}, nil
+	return Holder{holder, created}, nil
 }
 
-func (c *Client) attemptTimeout(ttl time.Duration) time.Duration {
-	return min(c.config.AttemptTimeout, ttl/100*attemptFor)
+// leaseRequest returns a request that leaves time to try other nodes within the TTL.
+func (c *Client) leaseRequest(method method, path, subject string, ttl time.Duration) request {
+	patience := min(c.config.AttemptTimeout, ttl/100*attemptFor)
+	return request{method: method, path: path, subject: subject, lane: leaseLane, attemptTimeout: patience}
 }
 
-// grant returns the id of a new lease, and a time before its TTL began.
-func (c *Client) grant(ctx context.Context, prefix string, ttl time.Duration) (string, time.Time, error) {
+// grant returns a new lease, and a time before its TTL began.
+func (c *Client) grant(ctx context.Context, prefix string, ttl time.Duration) (reply, instant, error) {
 	if ttl < time.Millisecond {
-		return "", time.Time{}, newError(ErrNotDone, "bad_request", fmt.Sprintf("a TTL of %v is too short", ttl))
+		return reply{}, 0, newError(ErrNotDone, "bad_request", fmt.Sprintf("a TTL of %v is too short", ttl))
 	}
+
 	// A repeat makes a new lease, so the time is right for it. The unused one has no keys, and expires.
-	body := object{"ttl_ms": milliseconds(ttl)}.with("prefix", prefix).encode()
-	granted, err := c.call(ctx, request{path: "/v1/leases", body: body, attemptTimeout: c.attemptTimeout(ttl)})
-	if err != nil {
-		return "", time.Time{}, err
+	r := c.leaseRequest(methodPost, "/v1/leases", "", ttl)
+	r.body = object{}.withJSON("ttl_ms", milliseconds(ttl)).with("prefix", prefix).encode()
+	result, err := c.call(ctx, r)
+	granted, err := replyOf(result, err)
+	return granted, result.sent, err
+}
+
+// keep renews a lease from now on.
+func (c *Client) keep(id, hold string, ttl time.Duration, renewed instant) *Lease {
+	l := &Lease{ID: id, client: c, hold: hold, ttl: ttl}
+	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	l.renewed.Store(int64(renewed))
+	l.alarm = time.AfterFunc(l.timeLeft(), func() { l.Held() })
+	if c.renewals.add(l) {
+		go c.tick(ttl)
 	}
-	return granted.ID + string(granted.IDBytes), granted.sent, nil
-}
-
-func opRevoke(id string) Op { return Op{object{"op": "revoke"}.with("lease", id)} }
-
-func opKeepAlive(id string) Op { return Op{object{"op": "keep_alive"}.with("lease", id)} }
-
-func (c *Client) revocation(id string, ttl time.Duration) request {
-	return request{path: "/v1/txn", body: Txn{Then: []Op{opRevoke(id)}}.body(), timeout: min(c.config.Timeout, ttl)}
-}
-
-// sendRelease waits for a turn for at most half of the request's timeout. After that, a further connection is better
-// than a lock that stays until it expires.
-func (c *Client) sendRelease(r request) (*response, error) {
-	began := time.Now()
-	if c.releases.enter(context.Background(), r.timeout/2) == nil {
-		defer c.releases.leave()
-	}
-	r.timeout -= min(time.Since(began), r.timeout/2)
-	return c.send(context.Background(), r)
-}
-
-func (c *Client) keep(id string, ttl time.Duration, renewed time.Time, fence Cond) *Lease {
-	l := &Lease{ID: id, Fence: fence, client: c, ttl: ttl, renewed: renewed}
-	l.ctx, l.end = context.WithCancelCause(context.Background())
-	go l.renew(renewal{lease: l, fence: fence, action: opKeepAlive(id)})
 	return l
-}
-
-func (l *Lease) renew(next renewal) {
-	for l.Held() {
-		// The timer gives the signal, whatever the request is doing.
-		alarm := time.AfterFunc(time.Until(l.renewed.Add(l.ttl/100*lostAfter)), func() { l.Held() })
-		sleep(l.ctx, l.untilRenewal())
-		if l.ctx.Err() != nil {
-			alarm.Stop()
-			return
-		}
-
-		result, err := l.client.sendRenewal(next)
-		l.mutex.Lock()
-		switch {
-		case err != nil:
-			l.end(fmt.Errorf("%w: %v", ErrLost, err))
-		case !result.Held:
-			l.end(errGone)
-		case l.check():
-			l.renewed = result.sent
-		}
-		l.mutex.Unlock()
-		alarm.Stop()
-	}
 }

@@ -3,22 +3,26 @@ package synod
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"net/url"
+	"time"
 )
 
 const (
-	pageKeys = 1000
-	// The keys that one transaction of deletePages deletes.
-	deletionKeys = 500
+	// The first page is short, because a loop may need only a few keys.
+	firstPageKeys = 1000
+	pageKeys      = 10_000
 )
 
 // ListOptions has the settings of [Client.ListWith].
 type ListOptions struct {
 	Limit int   // the most keys to yield; 0 means all
 	At    int64 // the revision to read; 0 means the current one
+
+	KeysOnly bool // an entry has only its Key and Revision
+	Stale    bool // as for [Client.GetStale]
 }
 
 // List yields the keys with a prefix in order, all at one revision. It reads each page when the loop needs it.
@@ -27,23 +31,23 @@ func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Entry, error
 	return c.ListWith(ctx, prefix, ListOptions{})
 }
 
-// ListWith is like [Client.List], with a limit or at an earlier revision.
+// ListWith is like [Client.List], with options.
 func (c *Client) ListWith(ctx context.Context, prefix string, options ListOptions) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		pages := pager{prefix: prefix, revision: options.At, isPinned: options.At != 0}
-		for count := 0; !pages.isDone && (options.Limit == 0 || count != options.Limit); {
-			limit := min(cmp.Or(options.Limit, count+pageKeys)-count, pageKeys)
-			page, err := pages.next(ctx, c, fmt.Sprint("limit=", limit))
+		left := cmp.Or(options.Limit, math.MaxInt)
+		for most := firstPageKeys; !pages.isDone && left != 0; most = pageKeys {
+			entries, err := pages.list(ctx, c, options, min(left, most))
 			if err != nil {
 				yield(Entry{}, err)
 				return
 			}
-			for _, found := range page.Entries {
-				if !yield(found.entry(pages.revision), nil) {
+			for _, entry := range entries {
+				if !yield(entry, nil) {
 					return
 				}
 			}
-			count += len(page.Entries)
+			left -= len(entries)
 		}
 	}
 }
@@ -60,10 +64,11 @@ func (c *Client) CountAt(ctx context.Context, prefix string, revision int64) (in
 
 func (c *Client) count(ctx context.Context, pages pager) (count int64, _ error) {
 	for !pages.isDone {
-		page, err := pages.next(ctx, c, "count_only")
+		page, err := replyOf(c.call(ctx, pages.request("count_only")))
 		if err != nil {
 			return 0, err
 		}
+		pages.advance(page.revision(), page.Next+string(page.NextBytes))
 		count += page.Count
 	}
 	return count, nil
@@ -74,57 +79,9 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix string) (int64, error)
 	if prefix == "" {
 		return 0, newError(ErrNotDone, "bad_request", "the prefix to delete must not be empty")
 	}
-	done, err := c.call(ctx, request{method: "DELETE", path: "/v1/keys?prefix=" + url.QueryEscape(prefix), once: true})
-	if err == nil {
-		return done.Count, nil
-	}
-	if !lacksPrefixDeletes(err) {
-		return 0, err
-	}
-
-	count, err := c.deletePages(ctx, pager{prefix: prefix})
-	var failure *Error
-	if count > 0 && errors.As(err, &failure) {
-		failure.kind = ErrUnknownOutcome
-		failure.Message = fmt.Sprintf("at least %d keys are deleted: %s", count, failure.Message)
-	}
-	return count, err
-}
-
-// lacksPrefixDeletes reports whether err is the refusal of a node of 0.14.0, or of a newer one before the upgrade is
-// finished.
-func lacksPrefixDeletes(err error) bool {
-	var failure *Error
-	return errors.As(err, &failure) && failure.kind == ErrNotDone &&
-		(failure.Code == "bad_request" || failure.Code == "not_supported")
-}
-
-// deletePages serves protocol version 8, where an abandoned DELETE could go on after a retry has returned.
-func (c *Client) deletePages(ctx context.Context, pages pager) (count int64, _ error) {
-	for !pages.isDone {
-		pages.isPinned = false // the deletions may push the first revision out of the history
-		page, err := pages.next(ctx, c, fmt.Sprint("keys_only&limit=", deletionKeys))
-		if err != nil {
-			return count, err
-		}
-		if len(page.Entries) == 0 {
-			continue
-		}
-		var txn Txn
-		for _, found := range page.Entries {
-			txn.Then = append(txn.Then, OpDelete(found.key()))
-		}
-		result, err := c.Txn(ctx, txn)
-		if err != nil {
-			return count, err
-		}
-		for _, answer := range result.Answers {
-			if answer.Found {
-				count++
-			}
-		}
-	}
-	return count, nil
+	path := "/v1/keys?prefix=" + url.QueryEscape(prefix)
+	done, err := replyOf(c.call(ctx, request{method: methodDelete, flags: flagNamed, path: path}))
+	return done.Count, err
 }
 
 // pager is a position in the keys with a prefix.
@@ -135,8 +92,7 @@ type pager struct {
 	isDone        bool
 }
 
-// next reads a page, and pins the later ones to its revision.
-func (p *pager) next(ctx context.Context, c *Client, query string) (*response, error) {
+func (p *pager) request(query string) request {
 	path := "/v1/keys?prefix=" + url.QueryEscape(p.prefix) + "&" + query
 	if p.isPinned {
 		path += "&" + at(p.revision)
@@ -144,17 +100,55 @@ func (p *pager) next(ctx context.Context, c *Client, query string) (*response, e
 	if p.start != "" {
 		path += "&start=" + url.QueryEscape(p.start)
 	}
-	page, err := c.call(ctx, request{path: path})
+	return request{method: methodGet, path: path}
+}
+
+// advance moves past a page, and pins the later ones to its revision.
+func (p *pager) advance(revision int64, next string) {
+	if !p.isPinned {
+		p.revision = revision
+		p.isPinned = true
+	}
+	p.start = next
+	p.isDone = next == ""
+}
+
+// list reads the next page.
+func (p *pager) list(ctx context.Context, c *Client, options ListOptions, limit int) ([]Entry, error) {
+	query := fmt.Sprint("limit=", limit)
+	recordBytes := int64(23)
+	if options.KeysOnly {
+		query += "&keys_only"
+		recordBytes = 2
+	}
+	if options.Stale {
+		query += "&stale"
+	}
+	page, err := c.call(ctx, p.request(query))
 	if err != nil {
 		return nil, err
 	}
-	if !p.isPinned {
-		p.revision = page.Revision
-		p.isPinned = true
+
+	fields := cursor{rest: page.body}
+	revision := fields.number(8)
+	count := fields.number(4)
+	p.advance(revision, string(fields.bytes(fields.number(2))))
+	records := cursor{rest: fields.bytes(count * recordBytes)}
+
+	entries := make([]Entry, int64(len(records.rest))/recordBytes)
+	for i := range entries {
+		entry := &entries[i]
+		entry.Revision = p.revision
+		if options.KeysOnly {
+			entry.Key = string(fields.bytes(records.number(2)))
+			continue
+		}
+		entry.Type = collectionTypes[records.number(1)]
+		entry.Key, entry.Value = fields.pair(&records)
+		entry.Version = records.number(8)
+		entry.TTL = time.Duration(records.number(8)) * time.Millisecond
 	}
-	p.start = page.Next + string(page.NextBytes)
-	p.isDone = p.start == ""
-	return page, nil
+	return entries, fields.err()
 }
 
 func at(revision int64) string { return fmt.Sprint("at=", revision) }

@@ -2,126 +2,121 @@ package synod
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 )
 
 const (
-	renewalTurns = 16
-	// If one of them has lost its lease, each repeats the request on a connection of its own.
-	renewalsPerTxn = 100
+	// Leases with the same TTL that are due at one of these ticks share their requests.
+	ticksPerTTL     = 20
+	holdsPerRequest = 500
 )
 
-type renewal struct {
-	lease  *Lease
-	fence  Cond
-	action Op
-	reply  chan *response // gets nil if the shared request has not renewed the lease
-}
+var errGone = fmt.Errorf("%w: it has expired or was deleted", ErrLost)
 
-type renewalQueue struct {
-	running int
-	waiting []renewal
-}
-
-// renewals limits the connections of renewals. Those that find all turns taken wait, and then share transactions.
-//
-// Each attempt timeout has its own queue, so that a short lease never waits while longer ones wait for a silent node.
+// renewals has the leases that are alive, by their TTL, so that a short one never waits behind longer ones.
 type renewals struct {
-	mutex  sync.Mutex
-	queues map[time.Duration]*renewalQueue
+	mutex sync.Mutex
+	byTTL map[time.Duration]map[*Lease]bool // true: a renewal is under way
 }
 
-// enter reports whether the renewal has got a turn. The caller must then call take until that ends the turn.
-func (r *renewals) enter(attemptTimeout time.Duration, next renewal) bool {
+// add reports whether the caller must start the ticks of this TTL.
+func (r *renewals) add(l *Lease) bool {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	if r.queues[attemptTimeout] == nil {
-		r.queues[attemptTimeout] = &renewalQueue{}
+	isFirst := r.byTTL[l.ttl] == nil
+	if isFirst {
+		r.byTTL[l.ttl] = map[*Lease]bool{}
 	}
-
-	queue := r.queues[attemptTimeout]
-	if queue.running == renewalTurns {
-		queue.waiting = append(queue.waiting, next)
-		return false
-	}
-	queue.running++
-	return true
+	r.byTTL[l.ttl][l] = false
+	return isFirst
 }
 
-// take returns the renewals for one transaction. If there are none, the turn ends.
-func (r *renewals) take(attemptTimeout time.Duration) []renewal {
+// put returns leases after their renewal or their end.
+func (r *renewals) put(leases ...*Lease) {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	queue := r.queues[attemptTimeout]
-	some := queue.waiting[:min(len(queue.waiting), renewalsPerTxn)]
-	queue.waiting = queue.waiting[len(some):]
-
-	if len(some) == 0 {
-		queue.running--
-	}
-	if queue.running == 0 {
-		delete(r.queues, attemptTimeout)
-	}
-	return some
-}
-
-// sendRenewal renews a lease with a shared request, or else with its own.
-func (c *Client) sendRenewal(next renewal) (*response, error) {
-	l := next.lease
-	attemptTimeout := c.attemptTimeout(l.ttl)
-	next.reply = make(chan *response, 1)
-	if c.renewals.enter(attemptTimeout, next) {
-		defer func() { go c.renewWaiting(attemptTimeout) }()
-	} else {
-		select {
-		case reply := <-next.reply:
-			if reply != nil {
-				return reply, nil
-			}
-		case <-l.ctx.Done():
-		}
-	}
-
-	own := renewalRequest([]renewal{next}, attemptTimeout)
-	own.timeout = l.ttl / 100 * lostAfter // the context ends the request before that
-	return c.send(l.ctx, own)
-}
-
-func (c *Client) renewWaiting(attemptTimeout time.Duration) {
-	for some := c.renewals.take(attemptTimeout); len(some) > 0; some = c.renewals.take(attemptTimeout) {
-		reply := c.renewTogether(some, attemptTimeout)
-		for _, each := range some {
-			each.reply <- reply
+	for _, l := range leases {
+		if l.ctx.Err() == nil {
+			r.byTTL[l.ttl][l] = false
+		} else {
+			delete(r.byTTL[l.ttl], l)
 		}
 	}
 }
 
-// renewTogether keeps trying through an outage. It returns nil unless it has renewed all leases that have not ended.
-func (c *Client) renewTogether(some []renewal, attemptTimeout time.Duration) *response {
-	for {
-		some = slices.DeleteFunc(slices.Clone(some), func(each renewal) bool { return each.lease.ctx.Err() != nil })
-		if len(some) == 0 {
-			return nil
+// takeDue returns the leases to renew now. If none is alive, the ticks must end.
+func (r *renewals) takeDue(ttl time.Duration) (due []*Lease, goesOn bool) {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	// Half a tick of tolerance keeps leases that were renewed together at the same tick.
+	latest := now() - ttl/100*renewAfter + ttl/ticksPerTTL/2
+	for l, isUnderWay := range r.byTTL[ttl] {
+		if l.ctx.Err() != nil {
+			delete(r.byTTL[ttl], l)
+		} else if !isUnderWay && instant(l.renewed.Load()) <= latest {
+			r.byTTL[ttl][l] = true
+			due = append(due, l)
 		}
+	}
 
-		reply, err := c.send(context.Background(), renewalRequest(some, attemptTimeout))
-		if err == nil && reply.Held {
-			return reply
+	if len(r.byTTL[ttl]) == 0 {
+		delete(r.byTTL, ttl)
+	}
+	return due, r.byTTL[ttl] != nil
+}
+
+func (c *Client) tick(ttl time.Duration) {
+	for range time.Tick(ttl / ticksPerTTL) {
+		due, goesOn := c.renewals.takeDue(ttl)
+		if !goesOn {
+			return
 		}
-		if !errors.Is(err, ErrUnavailable) {
-			return nil
+		for some := range slices.Chunk(due, holdsPerRequest) {
+			go c.renew(some)
 		}
 	}
 }
 
-func renewalRequest(some []renewal, attemptTimeout time.Duration) request {
-	var txn Txn
-	for _, each := range some {
-		txn.If = append(txn.If, each.fence)
-		txn.Then = append(txn.Then, each.action)
+// renew sends one request for leases with the same TTL. After an outage, they are due again at the next tick.
+func (c *Client) renew(leases []*Lease) {
+	holds := make([]string, len(leases))
+	for i, l := range leases {
+		holds[i] = l.hold
 	}
-	return request{path: "/v1/txn", body: txn.body(), attemptTimeout: attemptTimeout}
+	sent, lost, err := c.sendRenewals(context.Background(), holds, leases[0].ttl)
+	if err != nil && !errors.Is(err, ErrUnavailable) && len(leases) > 1 {
+		// The refusal may concern only one of them.
+		go c.renew(leases[:len(leases)/2])
+		go c.renew(leases[len(leases)/2:])
+		return
+	}
+
+	for i, l := range leases {
+		switch {
+		case slices.Contains(lost, i):
+			l.end(errGone)
+		case err == nil:
+			l.extend(sent)
+		case !errors.Is(err, ErrUnavailable):
+			l.end(fmt.Errorf("%w: %v", ErrLost, err))
+		}
+	}
+	c.renewals.put(leases...)
+}
+
+// sendRenewals returns a time before the new TTLs began, and the indexes of the holds that have ended.
+func (c *Client) sendRenewals(ctx context.Context, holds []string, ttl time.Duration) (instant, []int, error) {
+	list, _ := json.Marshal(holds) // they come from JSON
+	r := c.leaseRequest(methodPost, "/v1/renewals", "", ttl)
+	r.body = object{}.withJSON("holds", string(list)).encode()
+	r.timeout = min(c.config.Timeout, ttl/100*(lostAfter-renewAfter))
+
+	result, err := c.send(ctx, r)
+	renewed, err := replyOf(result, err)
+	return result.sent, renewed.Lost, err
 }

@@ -12,29 +12,19 @@ import (
 // from a dead node, but a program also cancels calls that a healthy node is about to answer.
 const silenceMin = 250 * time.Millisecond
 
-// isMisconfigured reports whether a refusal can come from one node's own files or address. Such a refusal is final only
-// when every node has refused.
+// isMisconfigured reports whether a refusal can come from one node's own files, address or release. Such a refusal
+// is final only when every node has refused.
 func isMisconfigured(err *Error) bool {
-	return err.Code == "tls" || err.Code == "unauthorized" || err.Code == "wrong_cluster"
+	return err.Code == "tls" || err.Code == "unauthorized" || err.Code == "wrong_cluster" || err.Code == "old_node"
 }
-
-// form is what an attempt sends.
-type form string
-
-const (
-	formPlain    form = "plain"
-	formTicketed form = "ticketed"
-	formFetch    form = "fetch" // an empty transaction that fetches a ticket
-)
 
 // retryState is what a call knows before an attempt.
 type retryState struct {
 	nodes      int
 	node       int
 	isWrite    bool
-	form       form
-	hasFetched bool
 	mayHaveRun bool
+	settles    bool // an attempt asks whether the write has run, instead of repeating it
 	failures   int
 	timeouts   int
 	refused    []int  // the nodes that lack the revision, or are misconfigured
@@ -44,8 +34,8 @@ type retryState struct {
 
 // attemptResult is an attempt that has not completed its call.
 type attemptResult struct {
-	err        *Error // nil: a fetch was answered
-	hasTicket  bool
+	err        *Error
+	isClosing  bool // the last quarter of the call's time has begun
 	isLate     bool // the call's deadline has passed
 	isCanceled bool
 	silence    time.Duration // since the node's first unanswered attempt began
@@ -60,15 +50,8 @@ type step struct {
 
 func nextStep(s retryState, result attemptResult) step {
 	err := result.err
-	if err == nil {
-		s.form = formPlain
-		if result.hasTicket {
-			s.form = formTicketed
-		}
-		return step{state: s}
-	}
 	if err.kind == ErrUnknownOutcome {
-		s.mayHaveRun = s.isWrite && s.form != formFetch
+		s.mayHaveRun = s.isWrite
 		err = err.withKind(ErrUnavailable)
 	}
 	if result.isCanceled {
@@ -76,20 +59,9 @@ func nextStep(s retryState, result attemptResult) step {
 		return step{state: s, isFinal: true, leaves: result.silence >= silenceMin}
 	}
 
-	// To the cluster, a write in another form is another write. So the form changes only while no copy may have run.
-	if err.Code == "bad_request" && s.form == formTicketed { // the ticket may be too old
-		if !s.mayHaveRun {
-			s.form = formPlain
-			return step{state: s}
-		}
-		err = err.withKind(ErrUnavailable)
-	}
-	mayFetch := s.isWrite && s.form == formPlain && !s.hasFetched && !s.mayHaveRun
-	if err.Code == "busy" && mayFetch { // the space for idempotency keys may be full
-		s.form = formFetch
-		s.hasFetched = true
-		s.err = err
-		return step{state: s}
+	if err.Code == "never_ran" { // the answer to a settle
+		s.mayHaveRun = false
+		return step{state: s, isFinal: true}
 	}
 
 	if err.kind != ErrUnavailable {
@@ -97,14 +69,25 @@ func nextStep(s retryState, result attemptResult) step {
 			s.refused = append(slices.Clip(s.refused), s.node)
 		}
 		if (err.Code != "compacted" && !isMisconfigured(err)) || len(s.refused) == s.nodes {
-			s.err = err
-			return step{state: s, isFinal: true}
+			return refused(s, err)
 		}
 	}
 	if isMisconfigured(err) {
 		err = err.withKind(ErrUnavailable)
 	}
-	return moveOn(s, err, result.isLate)
+	next := moveOn(s, err, result.isLate)
+	next.state.settles = s.settles || (s.mayHaveRun && result.isClosing)
+	return next
+}
+
+// refused ends a call. A refusal applies only to its own attempt, so a write in doubt is settled first.
+func refused(s retryState, err *Error) step {
+	if s.settles {
+		return step{state: s, isFinal: true}
+	}
+	s.err = err
+	s.settles = s.mayHaveRun
+	return step{state: s, isFinal: !s.settles}
 }
 
 func moveOn(s retryState, err *Error, isLate bool) step {
@@ -114,7 +97,7 @@ func moveOn(s retryState, err *Error, isLate bool) step {
 	if err.Code != "network" && err.Code != "timeout" && !isMisconfigured(err) {
 		s.isAccepted = true
 	}
-	if s.err == nil || !explainsBetter(s.err, err, isLate) {
+	if s.err == nil || !(s.settles || explainsBetter(s.err, err, isLate)) {
 		s.err = err
 	}
 	s.node = (s.node + 1) % s.nodes
@@ -151,8 +134,8 @@ func (s retryState) verdict() *Error {
 
 	// Watches and locks retry an outage for ever, so a node that is down must not hide a wrong secret or cluster.
 	isRefusedByAll := len(s.refused) > 0 && s.failures >= s.nodes && !s.isAccepted
-	if isRefusedByAll && (err.Code == "unauthorized" || err.Code == "wrong_cluster") {
+	if isRefusedByAll && isMisconfigured(err) && err.Code != "tls" {
 		return err.withKind(ErrNotDone)
 	}
-	return err
+	return err.withKind(err.kind) // a copy, because calls share the error of a channel
 }

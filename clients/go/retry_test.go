@@ -21,11 +21,9 @@ func resultOf(text string) attemptResult {
 	var kind, code, end string
 	var silenceMs int
 	fmt.Sscan(text, &kind, &code, &end, &silenceMs)
-	if kind == "fetched" {
-		return attemptResult{hasTicket: code == "ticket"}
-	}
 	return attemptResult{
 		err:        newError(kinds[kind], code, ""),
+		isClosing:  end == "closing",
 		isLate:     end == "late",
 		isCanceled: end == "cancelled",
 		silence:    time.Duration(silenceMs) * time.Millisecond,
@@ -45,7 +43,10 @@ func described(next step) (text string) {
 	if next.isFinal {
 		return text + "stop"
 	}
-	return text + fmt.Sprintf("%s to %d", next.state.form, next.state.node)
+	if next.state.settles {
+		return text + fmt.Sprint("settle to ", next.state.node)
+	}
+	return text + fmt.Sprint("send to ", next.state.node)
 }
 
 func TestRetryRule(t *testing.T) {
@@ -61,8 +62,7 @@ func TestRetryRule(t *testing.T) {
 	expect(t, json.Unmarshal(data, &table), nil)
 	for _, row := range table.Cases {
 		t.Run(row.Name, func(t *testing.T) {
-			first, call, _ := strings.Cut(row.Call, " ")
-			state := retryState{nodes: row.Nodes, isWrite: call == "write", form: form(first)}
+			state := retryState{nodes: row.Nodes, isWrite: row.Call == "write"}
 			for _, pair := range row.Steps {
 				next := nextStep(state, resultOf(pair[0]))
 				if described(next) != pair[1] {

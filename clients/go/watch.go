@@ -1,23 +1,25 @@
 package synod
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
-	"maps"
-	"math"
 	"net/url"
 	"slices"
 	"time"
 )
 
-// A healthy node sends an event at least every 10 s.
-const silenceMax = 15 * time.Second
+// The kinds of events on a channel.
+const (
+	eventInitial  = 1
+	eventChange   = 2
+	eventProgress = 3
+)
+
+// After a failure, all watches pause equally long, so that the next node reads the missed changes once for all of them.
+const resumePause = 100 * time.Millisecond
 
 // WatchOption is an option of [Client.Watch].
 type WatchOption func(*watch)
@@ -25,11 +27,11 @@ type WatchOption func(*watch)
 // watch is what one stream passes on to the next.
 type watch struct {
 	selector, key string
-	needsInitial  bool              // the present keys must be read first
-	present       map[string]Change // those that the current stream has sent so far
+	needsInitial  bool     // the present keys must be read first
+	present       []Change // those that the current stream has sent so far
 	hasPosition   bool
 	after         int64
-	wantsEmptied  bool
+	flags         byte
 	held          *Event // waits until it is known whether its write has another event
 	writeEnd      int64  // the last revision of the latest write that has several
 }
@@ -62,26 +64,23 @@ func (w *watch) path() string {
 	return path
 }
 
-// take notes an event of the stream, and returns the events that follow from it for the caller.
-func (w *watch) take(name string, event Event) []Event {
-	if name == "initial" {
-		w.collect(event.Changes)
+// take notes an event of the stream, and appends the events that follow from it for the caller.
+func (w *watch) take(ready []Event, kind int64, event Event) []Event {
+	if kind == eventInitial {
+		w.present = append(w.present, event.Changes...)
 	}
-	if name != "change" && name != "progress" {
-		return nil
+	if kind != eventChange && kind != eventProgress {
+		return ready
 	}
 	w.moveTo(event.Revision)
 
 	// The first progress event completes the initial keys.
-	if name == "progress" && w.needsInitial {
-		changes := slices.SortedFunc(maps.Values(w.present), func(a, b Change) int { return cmp.Compare(a.Key, b.Key) })
+	if kind == eventProgress && w.needsInitial {
 		w.needsInitial = false
-		w.present = nil
-		return []Event{{Revision: event.Revision, Changes: changes, IsInitial: true}}
+		return append(ready, Event{Revision: event.Revision, Changes: w.takePresent(), IsInitial: true})
 	}
 
-	var ready []Event
-	isChange := name == "change"
+	isChange := kind == eventChange
 	if w.held != nil && (isChange || event.Revision >= w.writeEnd) {
 		w.held.IsContinued = isChange && event.Revision <= w.writeEnd
 		ready = append(ready, *w.held)
@@ -97,18 +96,19 @@ func (w *watch) take(name string, event Event) []Event {
 	return ready
 }
 
-// collect takes a page of initial keys. A later page corrects the keys that have changed since an earlier one.
-func (w *watch) collect(changes []Change) {
-	if w.present == nil {
-		w.present = map[string]Change{}
-	}
-	for _, change := range changes {
-		if change.Deleted {
-			delete(w.present, change.Key)
-		} else {
-			w.present[change.Key] = change
+// takePresent returns the initial keys in order. A later page corrects the keys that have changed since an earlier one.
+func (w *watch) takePresent() []Change {
+	all := w.present
+	w.present = nil
+	slices.SortStableFunc(all, func(a, b Change) int { return cmp.Compare(a.Key, b.Key) })
+
+	latest := all[:0]
+	for i, change := range all {
+		if isLatest := i+1 == len(all) || all[i+1].Key != change.Key; isLatest && !change.Deleted {
+			latest = append(latest, change)
 		}
 	}
+	return latest
 }
 
 // Watch yields every change of a key once and in order, through any outage. An error ends the sequence: that of the
@@ -120,88 +120,86 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 			option(&w)
 		}
 		for goesOn, err := true, error(nil); goesOn; {
-			w.present = nil
-			goesOn, err = c.events(ctx, &w, func(name string, received Event) bool {
-				for _, event := range w.take(name, received) {
-					if !yield(event, nil) {
-						return false
-					}
-				}
-				return true
-			})
-			if err != nil {
+			if goesOn, err = c.stream(ctx, &w, yield); err != nil {
 				yield(Event{}, err)
 			}
 		}
 	}
 }
 
-// events passes the events of one watch stream to handle, until that returns false. It reports whether the watch
-// should go on with a new stream. An outage is no error.
-func (c *Client) events(ctx context.Context, w *watch, handle func(name string, event Event) bool) (bool, error) {
-	result, err := c.openStream(ctx, w.path(), w.wantsEmptied)
+// stream yields the events of one call. It reports whether the watch should go on with another. An outage is no error.
+func (c *Client) stream(ctx context.Context, w *watch, yield func(Event, error) bool) (bool, error) {
+	opened, err := c.send(ctx, request{method: methodGet, flags: w.flags, path: w.path(), lane: watchLane, waits: true})
 	if errors.Is(err, ErrUnavailable) {
 		return true, nil
 	} else if err != nil {
 		return false, err
 	}
-	defer result.conn.socket.Close()
-	defer result.conn.closeWith(ctx)()
+	c.watchBegan.Store(int64(now()))
+	defer opened.channel.cancel(opened.call, errEnded)
 
-	streams := &c.pools[result.node].streams
-	streams.add(result.conn)
-	defer streams.remove(result.conn)
-	if err = readEvents(ctx, liveReader{result, streams}, handle); err == nil {
-		return false, nil
-	}
-	if ctx.Err() != nil {
-		return false, canceled(ctx)
-	}
-	if !streams.remove(result.conn) {
-		err = errors.New("the node does not answer")
-	}
+	w.present = nil
+	var ready []Event
+	for fields := (cursor{rest: opened.body}); ; {
+		for len(fields.rest) > 0 {
+			kind, received := readEvent(&fields)
+			if fields.isShort {
+				return false, unfitAnswer()
+			}
+			ready = w.take(ready[:0], kind, received)
+			for _, event := range ready {
+				if ctx.Err() != nil {
+					return false, canceled(ctx)
+				} else if !yield(event, nil) {
+					return false, nil
+				}
+			}
+			clear(ready)
+		}
 
-	cause := fmt.Sprintf("%s: %v", c.pools[result.node].url, err)
-	c.leave(ctx, result.node, *newError(ErrUnavailable, "watch_ended", cause))
-	pause(ctx, 200*time.Millisecond)
-	return true, nil
+		next, failure := opened.channel.next(ctx, opened.call)
+		if failure == nil && next.status != 200 {
+			failure = opened.channel.peer.refusal(next.status, next.body)
+		}
+		if failure != nil {
+			c.interrupted(ctx, &opened.attempt, failure)
+			return true, nil
+		}
+		fields.rest = next.body
+	}
 }
 
-// readEvents returns why the stream has ended, or nil if handle has returned false.
-func readEvents(ctx context.Context, from io.Reader, handle func(name string, event Event) bool) error {
-	lines := bufio.NewScanner(from)
-	lines.Buffer(nil, math.MaxInt32)
-	name := ""
-	for ctx.Err() == nil && lines.Scan() {
-		if rest, ok := bytes.CutPrefix(lines.Bytes(), []byte("event:")); ok {
-			name = string(bytes.TrimSpace(rest))
-		} else if rest, ok := bytes.CutPrefix(lines.Bytes(), []byte("data:")); ok {
-			var data reply
-			if err := data.decode(rest); err != nil {
-				return cmp.Or(lines.Err(), err)
-			}
-			if name == "end" {
-				return errors.New(data.Message)
-			}
-			if !handle(name, data.event()) {
-				return nil
-			}
+// interrupted handles the end of a stream. If the cause is final, the next call of the watch fails with it.
+func (c *Client) interrupted(ctx context.Context, a *attempt, cause *Error) {
+	if cause == errBehind || ctx.Err() != nil {
+		return
+	}
+	if IsOutage(cause) {
+		c.leave(a.lane, a.channel, cause)
+	}
+	c.report(ctx, newError(ErrUnavailable, "watch_ended", cause.Message))
+	sleep(ctx, resumePause)
+}
+
+// isInitial reports whether an answer has initial keys. A watch must keep all of those anyway, and cannot resume among them.
+func isInitial(body []byte) bool { return len(body) > 0 && body[0] == eventInitial }
+
+func readEvent(fields *cursor) (kind int64, event Event) {
+	const recordBytes = 7
+	kind = fields.number(1)
+	event.Revision = fields.number(8)
+	event.lastRevision = fields.number(8)
+	records := cursor{rest: fields.bytes(fields.number(4) * recordBytes)}
+
+	event.Changes = slices.Grow(event.Changes, len(records.rest)/recordBytes)
+	for len(records.rest) > 0 {
+		recordType := records.number(1)
+		key, value := fields.pair(&records)
+		if recordType == typeEmptied {
+			event.emptied = append(event.emptied, keyRange{key, value})
+		} else {
+			event.Changes = append(event.Changes, Change{key, value, recordType == typeDeleted, collectionTypes[recordType]})
 		}
 	}
-	return cmp.Or(lines.Err(), errors.New("the node has closed the watch"))
-}
-
-// liveReader fails if a stream stays silent. The time between two reads does not count.
-type liveReader struct {
-	*response
-	streams *streams
-}
-
-func (r liveReader) Read(buffer []byte) (int, error) {
-	r.conn.SetReadDeadline(time.Now().Add(silenceMax))
-	count, err := r.stream.Read(buffer)
-	if count > 0 {
-		r.streams.onHeard()
-	}
-	return count, err
+	return kind, event
 }

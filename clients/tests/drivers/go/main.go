@@ -21,10 +21,11 @@ import (
 )
 
 var (
-	client *synod.Client
-	kept   *synod.Lease
-	many   []*synod.Lease
-	seen   atomic.Int64
+	client  *synod.Client
+	kept    *synod.Lease
+	many    []*synod.Lease
+	seen    atomic.Int64
+	resumed = make(chan struct{})
 )
 
 func must[T any](value T, err error) T {
@@ -73,6 +74,14 @@ func changesOf(event synod.Event) map[string]any {
 	return changes
 }
 
+func valuesOf(snapshot synod.Snapshot) map[string]string {
+	values := map[string]string{}
+	for name, text := range snapshot.Values {
+		values[hexed(name)] = hexed(text)
+	}
+	return values
+}
+
 func noteEvents(events iter.Seq2[synod.Event, error]) {
 	for event, err := range events {
 		if !errors.Is(err, synod.ErrCompacted) {
@@ -88,6 +97,61 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 	case "get":
 		entry, err := client.Get(ctx, key)
 		return []any{hexed(entry.Value), entry.Version, entry.TTL > 0}, err
+	case "get_stale":
+		entry, err := client.GetStale(ctx, key)
+		return []any{hexed(entry.Value), entry.Version, entry.TTL > 0}, err
+	case "why":
+		_, err := client.Get(ctx, key)
+		return err.Error(), nil
+	case "put_size":
+		return client.Put(ctx, key, strings.Repeat("x", int(n)))
+	case "get_size":
+		entry, err := client.Get(ctx, key)
+		return len(entry.Value), err
+	case "list_stale":
+		return list(ctx, key, synod.ListOptions{Limit: int(n), Stale: true})
+	case "list_names":
+		pairs := [][]string{}
+		for entry, err := range client.ListWith(ctx, key, synod.ListOptions{KeysOnly: true}) {
+			pairs = append(pairs, []string{hexed(must(entry, err).Key), hexed(entry.Value)})
+		}
+		return pairs, nil
+	case "follow_stale":
+		for snapshot, err := range client.FollowWith(ctx, key, synod.FollowOptions{Stale: true}) {
+			say([]any{snapshot.Revision, valuesOf(must(snapshot, err)), snapshot.IsStale})
+		}
+	case "stalled_watch":
+		go func() {
+			for event, err := range client.Watch(ctx, key, synod.WithPrefix(), synod.After(n)) {
+				must(event, err)
+				seen.Add(1)
+				<-resumed
+			}
+		}()
+		return nil, nil
+	case "resume":
+		close(resumed)
+		return nil, nil
+	case "seat", "try_seat":
+		acquire := client.Lock
+		if op == "try_seat" {
+			acquire = client.TryLock
+		}
+		lock, err := acquire(ctx, key, synod.LockOptions{TTL: span, Holders: must(strconv.Atoi(value))})
+		if err != nil {
+			return nil, err
+		}
+		kept = lock.Lease
+		return []any{lock.Token, lock.Seat}, nil
+	case "wait_many":
+		for range must(strconv.Atoi(value)) {
+			go func() {
+				lock := must(client.Lock(ctx, key, synod.LockOptions{TTL: span}))
+				seen.Add(1)
+				must(0, lock.Release())
+			}()
+		}
+		return nil, nil
 	case "type":
 		entry, err := client.Get(ctx, key)
 		if n != 0 {
@@ -225,11 +289,7 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 			if err != nil {
 				return nil, err
 			}
-			values := map[string]string{}
-			for name, text := range snapshot.Values {
-				values[hexed(name)] = hexed(text)
-			}
-			say([]any{snapshot.Revision, values})
+			say([]any{snapshot.Revision, valuesOf(snapshot)})
 			time.Sleep(span)
 		}
 	case "cancel_watch":
