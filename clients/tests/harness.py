@@ -99,6 +99,9 @@ class Cluster(contextlib.ExitStack):
     def urls(self, first=0, scheme="http"):
         return ",".join(f"{scheme}://{self.host}:{port}" for port in self.api[first:] + self.api[:first])
 
+    def id(self):
+        return run(BUILT / "synod", "status", SYNOD_ENDPOINTS=self.endpoints).split("cluster id: ")[1][:16]
+
     def start(self, node):
         command = [BUILT / "synodd", "--id", str(node + 1), "--cluster", self.members, "--data-dir", str(node)]
         command += ["--api-listen", f"{self.host}:{self.api[node]}", "--segment-bytes", "8MiB"]
@@ -173,21 +176,23 @@ class Cluster(contextlib.ExitStack):
 class Link(contextlib.ExitStack):
     """A TCP proxy between some clients and all nodes."""
 
-    def __init__(self, cluster, first=0):
+    def __init__(self, cluster, first=0, host=None):
         super().__init__()
+        host = host or cluster.host
         self.is_cut = False
         self.ignores_new_connections = False
         self.replies_to_lose = 0
         self.status_to_lose = 200
         self.cuts_after_loss = False
+        self.loses_calls = False  # the next call is dropped, and its connection closes
         self.accepted = []  # the address of each connection's node
         self._sockets = set()
         urls = []
         for port in cluster.api[first:] + cluster.api[:first]:
-            listener = self.enter_context(socket.create_server((cluster.host, 0)))
+            listener = self.enter_context(socket.create_server((host, 0)))
             self.callback(listener.shutdown, socket.SHUT_RDWR)
             in_background(self._accept, listener, (cluster.host, port))
-            urls.append(f"http://{cluster.host}:{listener.getsockname()[1]}")
+            urls.append(f"http://{host}:{listener.getsockname()[1]}")
         self.urls = ",".join(urls)
         self.callback(self.cut)
 
@@ -230,6 +235,9 @@ class Link(contextlib.ExitStack):
                 if is_reply and self.replies_to_lose and status_of(data) == self.status_to_lose:
                     self.is_cut = self.cuts_after_loss
                     self.replies_to_lose -= 1
+                    break
+                if not is_reply and self.loses_calls and data[8:9] == b"\x32":
+                    self.loses_calls = False
                     break
                 target.sendall(data)
         self._end(source, target)
@@ -317,6 +325,12 @@ class Driver:
     def __call__(self, *command):
         self.send(*command)
         return self.receive()
+
+    def connections(self):
+        """The number of the process's TCP connections."""
+        owned = {os.path.realpath(fd).rpartition("/")[2] for fd in Path(f"/proc/{self.process.pid}/fd").iterdir()}
+        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+        return sum(f"socket:[{row[9]}]" in owned for row in rows)
 
     def __enter__(self):
         return self

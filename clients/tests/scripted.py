@@ -5,6 +5,7 @@ import http.client
 import json
 import socket
 import socketserver
+import ssl
 import struct
 import zlib
 from collections.abc import Callable, Iterator
@@ -223,17 +224,22 @@ class Server(socketserver.ThreadingTCPServer):
 
 @contextlib.contextmanager
 def scripted(
-    *scripts: Script, host: str | None = None, upgrade: bytes | str | list[bytes | str] | None = None
+    *scripts: Script,
+    host: str | None = None,
+    upgrade: bytes | str | list[bytes | str] | None = None,
+    tls: ssl.SSLContext | None = None,
 ) -> Iterator[tuple[str, Calls]]:
     """Yields the URL and the list of calls. Each call gets the next script, and the last one is repeated.
 
-    A script is an `Answer`, `None` for no answer, `LOST`, `FROZEN`, or raw bytes. It can also be a list of scripts to play in
-    order, a dict with the script for each path (without its query and subject), or a function that chooses one for a call.
+    A script is an `Answer`, `None` for no answer, `LOST`, `FROZEN`, or raw bytes. It can also be a list of scripts to
+    play in order, a dict with the script for each path (without query and subject), or a function that chooses one.
 
-    `upgrade` is the response to the request for a channel, or `LOST` or `FROZEN`. A list has one for each connection.
+    `upgrade` is the response to the request for a channel, or `LOST` or `FROZEN`. A list has one per connection.
     """
     upgrades = upgrade if isinstance(upgrade, list) else [upgrade or accepted()]
     with Server(host or own_host(), scripts, upgrades) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         in_background(server.serve_forever, 0.01)
         try:
             yield "http://{}:{}".format(*server.server_address), server.seen

@@ -1,16 +1,15 @@
-"""A holder learns that its lock is gone without a renewal, and many locks need few connections."""
+"""A holder learns that its lock is gone without a renewal, and many leases share their renewals."""
 
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from harness import PATIENCE, Cluster, Driver, FarLink, wait_for
-from scripted import Seen, done, response, scripted
+from harness import PATIENCE, Cluster, Driver, wait_for
+from scripted import CLUSTER, FROZEN, Script, Seen, done, scripted
 
 # No test with this TTL lasts until the first renewal.
 LONG_TTL_MS = 3_600_000
-GRANTED = {"/v1/leases": response({"id": "lock/k/1"}), "/v1/locks/k": response({"held": True, "token": 1})}
 
 Start = Callable[..., Driver]
 
@@ -47,22 +46,31 @@ def test_holder_needs_one_connection(start: Start, tmp_path: Path) -> None:
         assert is_lost(call)
 
 
-def is_renewal(request: Seen) -> bool:
-    return request.path == "/v1/txn" and bool(request.body.get("then"))
-
-
-def test_checks_pause_during_a_renewal(start: Start) -> None:
-    def answer(request: Seen) -> bytes | None:
-        return None if is_renewal(request) else GRANTED.get(request.path, done())
-
-    with scripted(answer) as (url, seen):
+def test_short_lock_needs_no_guard(start: Start) -> None:
+    with scripted(done()) as (url, seen):
         call = start(url)
-        call("lock", "k", "", 5000)
+        began = time.monotonic()
+        assert call("locked", "k", "other", LONG_TTL_MS) is True
+        is_short = time.monotonic() - began < 0.25
+        time.sleep(0.5)
+    assert not (is_short and any(it.method == "GET" for it in seen))
+
+
+def test_lock_is_lost_without_renewals(start: Start) -> None:
+    def answer(call: Seen) -> Script:
+        return None if call.path == "/v1/renewals" else done()
+
+    with scripted(answer) as (url, _):
+        call = start(url)
+        call("lock", "k", "", 3000)
         assert is_lost(call)
 
-    renewals = [is_renewal(request) for request in seen]
-    late_checks = renewals[renewals.index(True) :].count(False)
-    assert late_checks <= 1, seen  # one may have been on its way
+
+def test_renewals_leave_a_frozen_node_in_time(start: Start) -> None:
+    with scripted(done(), FROZEN) as (frozen, _), scripted(done()) as (healthy, _):
+        call = start(f"{frozen},{healthy}", SYNOD_CLUSTER_ID=CLUSTER)
+        call("lease", "k", "", 3000)
+        assert call("hold", "", "", 4000) is True
 
 
 def test_holder_notices_after_a_change_of_leader(command: list[str], tmp_path: Path) -> None:
@@ -72,7 +80,7 @@ def test_holder_notices_after_a_change_of_leader(command: list[str], tmp_path: P
             leader = cluster.wait_until_whole()
             with Driver(command, cluster.urls(first=leader)) as call:
                 call("lock", name, "", LONG_TTL_MS)
-                assert call("hold", "", "", 500) is True  # its checks go to the leader
+                assert call("hold", "", "", 500) is True  # its guard waits at the leader
                 fail(leader)
 
                 other = (leader + 1) % 3
@@ -105,27 +113,25 @@ def test_only_the_broken_locks_are_lost(start: Start, cluster: Cluster, key: str
     call("release_many")
 
 
-def test_renewals_share_connections(start: Start, cluster: Cluster, key: str) -> None:
-    with FarLink(cluster, round_trip=0, bits_per_second=1e9) as link:
-        call = start(link.urls)
-        call("lease_many", key, "100", 10_000)
-        link.round_trip = 0.6
-        time.sleep(4)  # the first renewals are over
-        assert len(link.accepted) < 45
+def test_renewals_share_requests(start: Start) -> None:
+    with scripted(done()) as (url, seen):
+        start(url)("lease_many", "k", "200", 4000)
 
-        # The last lease shares its renewal with others, which must survive its loss.
-        [lease] = cluster.request(0, f"/v1/leases?prefix={key}/99/")["leases"]
-        cluster.write({"op": "revoke", "lease": lease["id"]})
-        wait_for("one is lost", lambda: call("lost"))
-        time.sleep(1)
-        assert call("lost") == [99]
+        def batches() -> list[int]:
+            return [len(it.body["holds"]) for it in seen if it.path == "/v1/renewals"]
+
+        wait_for("each is renewed twice", lambda: sum(batches()) >= 400)
+    assert len(batches()) <= 20
 
 
-def test_releases_share_connections(start: Start, cluster: Cluster, key: str) -> None:
-    with FarLink(cluster, round_trip=0, bits_per_second=1e9) as link:
-        call = start(link.urls)
-        call("lease_many", key, "100", LONG_TTL_MS)
-        link.round_trip = 0.5
-        call("release_many")
-        assert len(link.accepted) < 80
+def test_lost_lease_ends_no_other(start: Start, cluster: Cluster, key: str) -> None:
+    call = start()
+    call("lease_many", key, "100", 8000)
+    [lease] = cluster.request(0, f"/v1/leases?prefix={key}/99/")["leases"]
+    cluster.write({"op": "revoke", "lease": lease["id"]})
+    wait_for("one is lost", lambda: call("lost"))
+    time.sleep(1)
+    assert call("lost") == [99]
+
+    call("release_many")
     assert cluster.request(0, f"/v1/leases?prefix={key}/")["leases"] == []

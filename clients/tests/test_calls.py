@@ -1,16 +1,15 @@
-"""What each call of each library returns, also for bad input, and with TLS and users.
+"""What each call of each library returns, also for bad input, and with TLS and users."""
 
-These tests also run against the nodes of the last release.
-"""
-
-import http.server
 import shutil
 import signal
 import socket
+import ssl
 import time
+import types
 
 import pytest
-from harness import BUILT, Cluster, Driver, Link, build, failure, hexed, in_background, run, unhexed, wait_for
+from harness import BUILT, Cluster, Driver, Link, build, failure, hexed, own_host, run, unhexed, wait_for
+from scripted import done, scripted
 
 
 @pytest.fixture(scope="module")
@@ -133,6 +132,13 @@ def test_the_pages_of_a_list_show_one_revision(start, cluster, key):
     assert call("get", keys[-1]) is None
 
 
+def test_list_of_names(start, cluster, key):
+    keys = [f"{key}/{number:05}" for number in range(11_100)]
+    for first in range(0, len(keys), 1000):
+        cluster.write(*({"op": "put", "key": name, "value": "x"} for name in keys[first : first + 1000]))
+    assert start()("list_names", key + "/") == [[hexed(name), ""] for name in keys]
+
+
 def test_a_watch_of_one_key_and_its_end(start, cluster, key):
     call = start()
     version = call("put", key, "")
@@ -164,12 +170,12 @@ def test_follow_skips_for_a_slow_consumer(start, cluster, key):
     assert len(copies) < 10 and len(copies[-1][1]) == 30
 
 
-def test_bursts_reuse_connections(start, cluster, key):
+def test_bursts_share_one_connection(start, cluster, key):
     with Link(cluster) as link:
         call = start(link.urls)
         assert [call("burst", key, "", 200) for _ in range(3)] == [200] * 3
         assert cluster.read(key) == {key: "600"}
-        assert len(link.accepted) <= 2 * 64
+        assert len(link.accepted) == 1
 
 
 def test_a_lease_outlives_its_ttl_until_it_is_released(start, key):
@@ -203,6 +209,27 @@ def test_locks(start, cluster, key):
     assert cluster.read(f"lock/{key}") == {}
 
 
+def test_lock_with_several_holders(start, cluster, key):
+    first, second, third = start(), start(), start()
+    seats = [first("seat", key, "2", 3000), second("try_seat", key, "2", 3000)]
+    assert [seat for _, seat in seats] == [1, 2] and seats[0][0] < seats[1][0]
+    assert third("try_seat", key, "2", 3000) is None
+
+    # A seat that outlives its first TTL must still keep out a plain holder.
+    assert first("hold", "", "", 4000) is True
+    assert third("try_lock", key, "", 3000) is None
+    assert [first("fenced", key), second("fenced", key)] == [True, True]
+
+    third.send("seat", key, "2", 3000)
+    cluster.write({"op": "delete", "key": f"lock/{key},seat=2"})
+    assert third.receive()[1] == 2
+    assert [second("hold", "", "", 50_000), second("fenced", key), first("hold", "", "", 1)] == [False, False, True]
+
+    for call in (first, second, third):
+        call("release")
+    assert first("try_lock", key, "", 3000) > 0
+
+
 def test_lock_holder(start, cluster, key):
     call = start()
     assert call("holder", key) is None
@@ -232,18 +259,10 @@ def test_outcomes_without_an_answer(start, cluster, key):
         assert call("get", key)["error"] == "unavailable"
 
 
-def test_a_proxys_own_error_is_unknown(start, cluster, key):
-    class BadGateway(http.server.BaseHTTPRequestHandler):
-        def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
-            self.send_error(502)
-
-    with http.server.HTTPServer((cluster.host, 0), BadGateway) as proxy:
-        in_background(proxy.serve_forever, 0.05)
-        url = f"http://{cluster.host}:{proxy.server_port}"
-        assert start(url, timeout_ms=500)("incr", key, "", 1)["error"] == "unknown"
+def test_a_proxys_own_error_puts_no_write_in_doubt(start, cluster, key):
+    with scripted(upgrade=b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n") as (url, _):
+        assert start(url, timeout_ms=500)("incr", key, "", 1) == failure("unavailable", "http")
         assert start(f"{url}, {cluster.urls()}/")("incr", key, "", 1) == 1
-        proxy.shutdown()
 
 
 def test_tls_and_users(start, secure, key):
@@ -264,6 +283,29 @@ def test_tls_and_users(start, secure, key):
     assert start(url, SSL_CERT_FILE=ca, NODE_EXTRA_CA_CERTS=ca, SYNOD_SECRET=secret)("get", "shop/none") is None
     assert start(url, SYNOD_TLS_CA=ca, SYNOD_SECRET="wrong")("get", key) == failure("not_done", "unauthorized")
     assert start(url, SYNOD_TLS_CA=folder / "other/user-admin/ca.crt")("follow", key) == failure("not_done", "tls")
+
+
+def test_endpoints_with_tls(start, secure, tmp_path):
+    files = {"SYNOD_TLS_CA": secure.directory / "certs/user-admin/ca.crt"}
+    files["SYNOD_SECRET_FILE"] = secure.directory / "secret"
+    # The node's certificate does not list this host.
+    unlisted = types.SimpleNamespace(host=secure.host, api=secure.peer)
+    with Link(unlisted, host=own_host()) as link:
+        endpoints = {"SYNOD_URLS": "", "SYNOD_ENDPOINTS": link.urls.removeprefix("http://")}
+        assert start(**endpoints, **files)("get", "shop/none") is None
+        assert start(link.urls.replace("http:", "https:"), **files)("get", "shop/none") == failure("not_done", "tls")
+
+        files["SYNOD_TLS_CA"] = secure.directory / "other/user-admin/ca.crt"
+        assert start(**endpoints, **files)("get", "shop/none") == failure("not_done", "tls")
+
+
+def test_certificate_of_a_user_is_no_endpoint(start, secure):
+    admin = secure.directory / "certs/user-admin"
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(admin / "tls.crt", admin / "tls.key")
+    with scripted(done(), tls=context) as (url, seen):
+        call = start(SYNOD_URLS="", SYNOD_ENDPOINTS=url.removeprefix("http://"), SYNOD_TLS_CA=admin / "ca.crt")
+        assert (call("get", "k"), seen.upgrades) == (failure("not_done", "tls"), [])
 
 
 def test_secret_file_with_a_byte_order_mark(start, secure, tmp_path):

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import FarLink, hexed, unhexed
-from scripted import done, scripted
+from scripted import CLUSTER, FROZEN, done, scripted
 
 TIMEOUT_MS = 10_000
 
@@ -96,6 +96,18 @@ def test_large_value_crosses_the_link_once(start, link, key):
     assert max(link.carried.values()) < 1.1 * len(value)
 
 
+def test_largest_value_on_a_thin_link_costs_no_lock(start, cluster, key):
+    size = 16 << 20  # each way takes longer than the lock's TTL
+    with FarLink(cluster, round_trip=0.02, bits_per_second=32e6) as link:
+        call = start(link.urls, timeout_ms=55_000)
+        call("lock", key, "", 4000)
+        assert call("put_size", key, "", size) > 0
+        assert call("get_size", key) == size
+        assert [call("hold", "", "", 1), call("fenced", key + "/count")] == [True, True]
+        assert max(link.carried.values()) < 1.1 * size
+
+
 def test_large_puts_leave_a_silent_node(start):
-    with scripted(None) as (silent, _), scripted(done()) as (healthy, _):
-        assert start(f"{silent},{healthy}", timeout_ms=TIMEOUT_MS)("puts", "k", "x" * 100_000, 64) == 64
+    with scripted(FROZEN) as (silent, _), scripted(done()) as (healthy, _):
+        call = start(f"{silent},{healthy}", timeout_ms=TIMEOUT_MS, SYNOD_CLUSTER_ID=CLUSTER)
+        assert call("puts", "k", "x" * 100_000, 64) == 64

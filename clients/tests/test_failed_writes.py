@@ -4,7 +4,6 @@ import re
 
 import pytest
 from harness import Link
-from scripted import response, scripted
 
 
 def assert_failed(reply, kind):
@@ -25,11 +24,3 @@ def test_nothing_changes(start, cluster, key, replies_to_lose):
         cluster.write({"op": "put", "key": key, "value": "10"})
         assert call("pay", key) is True
         assert cluster.read(key) == {key: "11", f"{key}/paid": ""}
-
-
-@pytest.mark.parametrize(("others", "kind"), [([], "not_done"), ([{"answer": "done"}], "unknown")])
-def test_failure_with_status_200(start, others, kind):
-    answers = [*others, {"answer": "failed", "error": "not_a_number"}]
-    with scripted(response({"held": True, "answers": answers, "revision": 1})) as (url, _):
-        reply = start(url)("pay", "k")
-    assert (reply["error"], reply["code"]) == (kind, "not_a_number")

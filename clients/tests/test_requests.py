@@ -1,4 +1,4 @@
-"""What each client sends, above all its tickets, and what it makes of rare responses."""
+"""What each client sends, above all the names of its writes, and what it makes of rare responses."""
 
 import os
 import time
@@ -6,42 +6,68 @@ from collections.abc import Callable
 
 import pytest
 from harness import Driver, Link, failure, in_background, wait_for
-from scripted import LOST, done, refusal, response, scripted
+from scripted import LOG_TIME, LOST, done, http_refusal, refusal, response, scripted
 
 BAD_REQUEST = refusal(400, "bad_request")
+NO_LEADER = refusal(503, "no_leader")
 
 
-def test_each_ticket_is_used_once(start):
-    with scripted(done("A"), done("B"), refusal(403, "forbidden"), done()) as (url, seen):
+def test_writes_go_on_with_one_writer(start):
+    with scripted(done(), refusal(403, "forbidden"), done()) as (url, seen):
         call = start(url)
-        assert [call("put", "k") for _ in range(4)] == [1, 1, failure("not_done", "forbidden"), 1]
-    assert [it.ticket for it in seen] == [None, "A", "B", None]
-    assert len({it.key for it in seen}) == 4
-    assert int(seen[1].path.removeprefix("/v1/txn?valid_ms=")) >= 20_990
+        assert [call("put", "k") for _ in range(3)] == [1, failure("not_done", "forbidden"), 1]
+    assert len({it.name.client for it in seen}) == 1
+    assert [it.name.number for it in seen] == [1, 2, 3]
+    assert 20_000 <= seen[0].name.valid_until - LOG_TIME <= 60_000
 
 
-def test_refused_ticket_falls_back_to_the_key(start):
-    with scripted(done("A"), BAD_REQUEST, done()) as (url, seen):
-        call = start(url)
-        assert [call("put", "k"), call("put", "k")] == [1, 1]
-    assert seen[2] == seen[1]._replace(path="/v1/txn", ticket=None)
-
-
-def test_write_in_doubt_keeps_its_ticket(start):
-    with scripted(done("A"), LOST, BAD_REQUEST, done()) as (url, seen):
-        call = start(url)
-        assert [call("put", "k"), call("put", "k")] == [1, 1]
-    assert seen[1].ticket == "A" and seen[1:] == [seen[1]] * 3
-
-
-def test_busy_write_fetches_a_ticket(start):
-    with scripted(refusal(503, "busy"), done("A"), done()) as (url, seen):
+def test_write_keeps_its_name_only_in_doubt(start):
+    with scripted(refusal(503, "stale_name"), LOST, NO_LEADER, done()) as (url, seen):
         assert start(url)("put", "k") == 1
-    assert [(it.ticket, it.body) for it in seen[1:]] == [(None, {}), ("A", seen[0].body)]
-    assert seen[1].key
+    assert seen[0].name.number < seen[1].name.number and seen[1:] == [seen[1]] * 3
 
 
-def test_write_with_a_ticket_runs_once(start, cluster, key):
+@pytest.mark.parametrize(
+    ("settled", "result"),
+    [
+        (done(), 1),
+        (refusal(409, "never_ran"), failure("not_done", "no_space")),
+        (refusal(403, "forbidden"), failure("unknown", "no_space")),
+    ],
+    ids=["done", "never", "refused"],
+)
+def test_refused_write_in_doubt_is_settled(start, settled, result):
+    with scripted(LOST, refusal(507, "no_space"), settled) as (url, seen):
+        assert start(url)("put", "k") == result
+    assert [(it.name, it.settles) for it in seen] == [(seen[0].name, settles) for settles in (False, False, True)]
+
+
+def test_write_in_doubt_is_settled_before_its_deadline(start):
+    def answer(call):
+        return refusal(409, "never_ran") if call.settles else None
+
+    with scripted(LOST, answer) as (url, _):
+        assert start(url, timeout_ms=3000)("put", "k")["error"] == "unavailable"
+
+
+def test_lost_call_is_repeated(start, cluster, key):
+    with Link(cluster) as link:
+        link.loses_calls = True
+        assert start(link.urls)("incr", key, "", 1) == 1
+        assert not link.loses_calls
+
+
+def test_negative_answer_ends_a_doubt(start, cluster, key):
+    with Link(cluster) as link:
+        call = start(link.urls)
+        version = call("put", key, "blue")
+        link.status_to_lose, link.replies_to_lose = 412, 1
+        assert (call("cas", key, "red", version + 1), link.replies_to_lose) == (None, 0)
+        link.status_to_lose, link.replies_to_lose = 404, 1
+        assert (call("delete", key + "/none"), link.replies_to_lose) == (False, 0)
+
+
+def test_repeated_write_runs_once(start, cluster, key):
     with Link(cluster) as link:
         call = start(link.urls)
         for count in range(1, 4):
@@ -82,7 +108,7 @@ def test_empty_tls_file_is_refused(start, tmp_path):
 
 
 def test_try_lock_keeps_no_place(start):
-    with scripted(response({"id": "lock/k/1"}, 201), response({"held": False}), done()) as (url, seen):
+    with scripted(done(), response({"held": False}), done()) as (url, seen):
         assert start(url)("try_lock", "k", "", 60_000) is None
     assert seen[1].body["keep_place"] is False
 
@@ -91,13 +117,6 @@ def test_prefix_is_deleted_in_one_request(start):
     with scripted(response({"count": 5000, "revision": 1})) as (url, seen):
         assert start(url)("delete_prefix", "k") == 5000
     assert len(seen) == 1
-
-
-@pytest.mark.parametrize(("status", "code"), [(400, "bad_request"), (501, "not_supported")])
-def test_prefix_that_version_8_has_partly_deleted_is_unknown(start, status, code):
-    page = response({"entries": [{"key": "k1", "version": 1}], "next": "k2", "revision": 1})
-    with scripted(refusal(status, code), page, done(), refusal(403, "forbidden")) as (url, _):
-        assert start(url)("delete_prefix", "k") == failure("unknown", "forbidden")
 
 
 @pytest.mark.parametrize("are_done", [False, True])
@@ -111,12 +130,12 @@ def test_only_answered_writes_widen_the_window(start: Callable[..., Driver], are
         call.send("puts", "k", "x" * 100_000, puts)
         wait_for("the window is full", lambda: len(seen) >= puts + at_first + are_done)
         time.sleep(0.3)
-        under_way = len({it.key for it in seen[puts:]})
+        under_way = len({it.name for it in seen[puts:]})
     assert under_way > at_first if are_done else under_way == at_first
 
 
 @pytest.mark.parametrize(("status", "code"), [(401, "unauthorized"), (421, "wrong_cluster")])
 def test_dead_node_hides_no_refusal_from_a_wait(start, status, code):
-    with scripted(refusal(status, code)) as (url, _), scripted(LOST) as (dead, _):
+    with scripted(upgrade=http_refusal(status, code)) as (url, _), scripted(upgrade=LOST) as (dead, _):
         call = start(f"{url},{dead}", timeout_ms=1000)
         assert [call(op, "k", "", 5000) for op in ("watch", "follow", "lock")] == [failure("not_done", code)] * 3

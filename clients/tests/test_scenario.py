@@ -30,13 +30,13 @@ OUTAGE_SECONDS = 30
 TTL_MS = 5000
 # For each role, its bugs: what the check must say, and for each language a file, its right code and the wrong code.
 BUGS = {
-    ("Counter", "ran twice"): {  # a new idempotency key for each retry
+    ("Counter", "ran twice"): {  # a new name for each retry
         "python": (
             "src/synod/_transport.py",
             "self._attempt(state, request, message,",
             "self._attempt(state, request, message_of(request),",
         ),
-        "go": ("transport.go", "r.inForm(state.form, held, deadline)", "r\nmessage.key = randomKey()"),
+        "go": ("transport.go", "case state.mayHaveRun:", "case false:"),
         "javascript": (
             "src/transport.js",
             "this.#attempt(node, message,",

@@ -1,13 +1,12 @@
-"""A client stays with one cluster: the pinned one, or else the first that has served it."""
+"""A client stays with one cluster: the pinned one, or else the one that its addresses lead to."""
 
 import shutil
 
 import pytest
-from harness import BUILT, Cluster, Link, failure, run
-from scripted import response, scripted
+from harness import Cluster, Link, failure
+from scripted import FROZEN, LOST, accepted, done, entry, http_refusal, scripted
 
 WRONG_CLUSTER = failure("not_done", "wrong_cluster")
-FOUND = {"value": "", "version": 1, "revision": 1}
 
 
 @pytest.fixture(scope="module")
@@ -17,15 +16,13 @@ def other(tmp_path_factory):
         yield cluster
 
 
-def id_of(cluster):
-    return run(BUILT / "synod", "status", SYNOD_ENDPOINTS=cluster.endpoints).split("cluster id: ")[1][:16]
-
-
 def test_outage_leads_to_no_other_cluster(start, cluster, other, key):
-    with Link(cluster) as link:
-        call = start(f"{link.urls},{other.urls()}", timeout_ms=3000)
+    with Link(cluster) as link, Link(other) as stray:
+        stray.cut()
+        call = start(f"{link.urls},{stray.urls}", timeout_ms=3000)
         version = call("put", key, "paid")
 
+        stray.is_cut = False
         link.cut()
         assert [call("get", key), call("try_lock", key, "", 5000)] == [WRONG_CLUSTER] * 2
         assert call("put", key)["code"] == "wrong_cluster"
@@ -35,8 +32,27 @@ def test_outage_leads_to_no_other_cluster(start, cluster, other, key):
         assert call("get", key)[1] == version
 
 
+def test_two_clusters_are_refused_in_any_order(start, cluster, other, key):
+    for urls in (f"{cluster.urls()},{other.urls()}", f"{other.urls()},{cluster.urls()}"):
+        call = start(urls)
+        assert [call(op, key, "", 5000) for op in ("put", "try_lock", "follow")] == [WRONG_CLUSTER] * 3
+        assert all(part in call("why", key) for part in ("lead to 2 clusters", cluster.id(), other.id()))
+    assert cluster.read(key) == other.read(key) == {}
+
+
+@pytest.mark.parametrize("first", [accepted("b" * 16), FROZEN, http_refusal(503, "not_founded")], ids=range(3))
+def test_one_node_of_three_stops_no_client(start, first):
+    with (
+        scripted(entry("stray"), upgrade=first) as (stray, strayed),
+        scripted(entry()) as (second, _),
+        scripted(entry()) as (third, _),
+    ):
+        assert start(f"{stray},{second},{third}", timeout_ms=1900)("get", "k") == ["", 1, False]
+    assert not strayed
+
+
 def test_pin(start, cluster, other, key):
-    pin = id_of(cluster)
+    pin = cluster.id()
     call = start(other.urls(), SYNOD_CLUSTER_ID=pin)
     assert [call(op, key) for op in ("put", "get", "follow")] == [WRONG_CLUSTER] * 3
 
@@ -45,7 +61,7 @@ def test_pin(start, cluster, other, key):
 
 
 def test_cluster_that_a_parent_has_found_is_no_pin(start, cluster, other, key):
-    found = id_of(cluster)
+    found = cluster.id()
     call = start(other.urls(), SYNOD_CLUSTER_ID=found, SYNOD_CLUSTER_FOUND=f"{found}@{cluster.endpoints}")
     assert call("get", key) is None
 
@@ -55,17 +71,11 @@ def test_malformed_pin_names_its_variable(start):
     assert reply["error"] == "exited" and "SYNOD_CLUSTER_ID" in reply["code"]
 
 
-def test_node_without_a_leader_binds_no_client(start):
-    no_leader = response({"error": "no_leader", "message": "", "outcome": "not_done"}, 503, cluster="a" * 16)
-    with scripted(no_leader) as (stray, _), scripted(response(FOUND, cluster="b" * 16)) as (url, _):
-        assert start(f"{stray},{url}")("get", "k") == ["", 1, False]
-
-
-def test_answer_of_another_cluster_is_not_used(start):
-    with scripted(response(FOUND, cluster="a" * 16), response(FOUND, cluster="b" * 16)) as (url, _):
+def test_channel_to_another_cluster_is_not_used(start):
+    with scripted(entry(), LOST, done(), upgrade=[accepted("a" * 16), accepted("b" * 16)]) as (url, seen):
         call = start(url, timeout_ms=1000)
-        assert [call("get", "k"), call("get", "k")] == [["", 1, False], WRONG_CLUSTER]
-        assert call("put", "k") == failure("unknown", "wrong_cluster")
+        assert [call("get", "k"), call("get", "k"), call("put", "k")] == [["", 1, False], *[WRONG_CLUSTER] * 2]
+    assert len(seen) == 2 and seen.upgrades[1]["Synod-Cluster"] == "a" * 16
 
 
 def test_watches_end_when_the_cluster_is_replaced(start, tmp_path):

@@ -31,7 +31,7 @@ def crowds(commands, cluster, prefix):
             before = workload.descriptors()
             workload("waiters", name, WAITERS)
             wait_for(f"all of {name} wait", lambda name=name: len(cluster.read(f"lock-queue/{name}/")) == WAITERS)
-            assert workload.descriptors() - before < WAITERS / 2, name
+            assert workload.descriptors() - before <= 2, name
         yield list(workloads)
 
 
@@ -59,7 +59,7 @@ def test_waiters_survive_a_loss(commands, cluster, loss):
         leases = cluster.request(0, f"/v1/leases?prefix=lock/{loss}")["leases"]
         if loss == "leases":
             cluster.write(*({"op": "revoke", "lease": lease["id"]} for lease in leases))
-        else:  # a parked waiter is now at the head of each queue
+        else:  # the last waiter is now at the head of each queue
             ids = [lease["id"] for lease in leases]
             owners = {it["key"]: lease for lease in ids for it in cluster.request(0, f"/v1/leases/{lease}")["keys"]}
             for name in names:
