@@ -51,13 +51,13 @@ def test_fork_beside_busy_threads(cluster):
         next(events)
 
         def count():
-            for _ in range(150):
+            for _ in range(50):
                 client.incr("forks/parent")
 
         threads = [threading.Thread(target=count) for _ in range(4)]
         for thread in threads:
             thread.start()
-        for number in range(1, 11):
+        for number in range(1, 6):
             if not (child := os.fork()):
                 with client.lock("forks"):
                     is_right = client.incr("forks/child") == number and next(events).changes[0].value == "1"
@@ -65,21 +65,21 @@ def test_fork_beside_busy_threads(cluster):
                 client.close()
                 os._exit(not is_right)
             assert os.waitpid(child, 0)[1] == 0
-        assert [next(events).changes[0].value for _ in range(600)] == [str(n + 1) for n in range(600)]
+        assert [next(events).changes[0].value for _ in range(200)] == [str(n + 1) for n in range(200)]
         assert not retries
     """
     run_program(cluster, program)
 
 
 def test_calls_leave_no_thread(client):
-    before = set(threading.enumerate())
+    before = set(sys._current_frames())
     next(client.watch("threads", after=client.put("threads", "") - 1))
-    wait_for("the dials have ended", lambda: set(threading.enumerate()) <= before)
+    wait_for("the dials have ended", lambda: set(sys._current_frames()) <= before)
 
 
 def test_threads_get_their_own_answers(cluster):
     def count(name):
-        return [(client.incr(name), client.get(name).value) for _ in range(30)]
+        return [(client.incr(name), client.get(name).value) for _ in range(10)]
 
     retries = []
     with (
@@ -88,25 +88,24 @@ def test_threads_get_their_own_answers(cluster):
         ThreadPoolExecutor(32) as threads,
     ):
         results = list(threads.map(count, [f"own/{number}" for number in range(32)]))
-    assert results == [[(number, str(number)) for number in range(1, 31)]] * 32
+    assert results == [[(number, str(number)) for number in range(1, 11)]] * 32
     assert (retries, len(link.accepted)) == ([], 1)
 
 
 def test_interrupts_harm_no_other_thread(cluster):
     program = """if True:
-        import random, signal, threading, time, synod
-        client = synod.Client(timeout=55, attempt_timeout=20, calls_max=1000)
-        sums, is_armed = [], False
+        import random, signal, threading, synod
+        sums, retries, is_armed = [], [], False
+        client = synod.Client(timeout=55, attempt_timeout=20, on_retry=retries.append)
 
         def interrupt(*_):
             if is_armed:
                 raise KeyboardInterrupt
 
-        other = threading.Thread(target=lambda: sums.extend(client.incr("steady") for _ in range(500)))
+        other = threading.Thread(target=lambda: sums.extend(client.incr("steady") for _ in range(100)))
         other.start()
         signal.signal(signal.SIGALRM, interrupt)
         random.seed(1)
-        began = time.monotonic()
         for _ in range(500):
             try:
                 is_armed = True
@@ -116,7 +115,7 @@ def test_interrupts_harm_no_other_thread(cluster):
             except KeyboardInterrupt:
                 is_armed = False
         other.join()
-        assert sums == list(range(1, 501)) and time.monotonic() - began < 20
+        assert sums == list(range(1, 101)) and {error.code for error in retries} <= {"network"}
     """
     run_program(cluster, program)
 

@@ -1,5 +1,6 @@
 """The runtime of the blocking client. Its coroutines block, and never suspend."""
 
+import _thread
 import contextlib
 import socket
 import threading
@@ -28,10 +29,9 @@ def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a coroutine of the blocking client has suspended")
 
 
-def start(job: Job) -> threading.Thread:
-    thread = threading.Thread(target=run, args=[job], name="synod", daemon=True)
-    thread.start()
-    return thread
+def sleep(bell: SimpleQueue[None], timeout: float) -> None:
+    with contextlib.suppress(Empty):
+        bell.get(timeout=max(timeout, 0) if timeout < threading.TIMEOUT_MAX else None)
 
 
 class ThreadChannel(Channel):
@@ -63,9 +63,7 @@ class ThreadChannel(Channel):
                     is_ready(self._link.socket.fileno(), WRITE_SLICE_SECONDS, reads=False, writes=True)
                     self._transfer(self._flush)
                 else:
-                    with contextlib.suppress(Empty):
-                        timeout = max(until - time.monotonic(), 0)
-                        call.waiter.get(timeout=timeout if timeout < threading.TIMEOUT_MAX else None)
+                    sleep(call.waiter, until - time.monotonic())
                 if call.answers or time.monotonic() >= until:
                     break
             self._leave(call)
@@ -145,20 +143,39 @@ class ThreadChannel(Channel):
             self._write(PING_FRAME)
 
     def _disconnect(self) -> None:
-        with self._mutex:
-            with contextlib.suppress(OSError):
-                self._link.socket.shutdown(socket.SHUT_RDWR)  # wakes the reader
-            self._link.socket.close()
+        with contextlib.suppress(OSError):
+            self._link.socket.shutdown(socket.SHUT_RDWR)  # wakes the reader
+
+        # A transfer must not get a reused descriptor. If a signal handler has stalled one, the link closes it later.
+        if self._mutex.acquire(timeout=WRITE_SLICE_SECONDS):
+            try:
+                self._link.socket.close()
+            finally:
+                self._mutex.release()
 
 
 class ThreadFlag:
+    """A `KeyboardInterrupt` can corrupt a `threading.Event`, and then fails its other waiters."""
+
     def __init__(self) -> None:
-        self._event = threading.Event()
-        self.set = self._event.set
-        self.is_set = self._event.is_set
+        self._is_set = False
+        self._bell: SimpleQueue[None] = SimpleQueue()
+
+    def set(self) -> None:
+        self._is_set = True
+        self._bell.put(None)
+
+    def is_set(self) -> bool:
+        return self._is_set
 
     async def wait(self, timeout: float) -> None:
-        self._event.wait(timeout if timeout < threading.TIMEOUT_MAX else None)
+        if self._is_set:
+            return
+        try:
+            sleep(self._bell, timeout)
+        finally:
+            if self._is_set:  # each waiter wakes the next
+                self._bell.put(None)
 
 
 class ThreadRuntime:
@@ -166,7 +183,7 @@ class ThreadRuntime:
         return ThreadFlag()
 
     def spawn(self, job: Job) -> None:
-        start(job)
+        _thread.start_new_thread(run, (job,))  # `threading.Thread` waits for an `Event`
 
     async def offload[T](self, function: Callable[[], T]) -> T:
         return function()
@@ -175,10 +192,17 @@ class ThreadRuntime:
         return ThreadChannel(link, node)
 
     async def clean_up(self, job: Job, patience: float | None) -> None:
+        async def work() -> None:
+            try:
+                await job
+            finally:
+                done.set()
+
+        done = ThreadFlag()
         if patience is None:
-            await job
-        else:
-            start(job).join(patience)
+            return await work()
+        self.spawn(work())
+        await done.wait(patience)
 
     async def close(self, closing: Job) -> None:
         await closing
