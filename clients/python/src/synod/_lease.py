@@ -128,8 +128,8 @@ class BaseLock(BaseLease):
     def __init__(self, hold: Hold) -> None:
         super().__init__(hold)
         self.token: int = hold.grant["token"]
-        self.seat: int | None = hold.grant.get("seat") or None
-        """From 1 to `holders` if the lock has several, and otherwise None."""
+        self.seat: int = hold.grant.get("seat", 1)
+        """From 1 to `holders`. No other holder has the same one."""
         self.fence = If.version(text_of(hold.grant, "key"), self.token)
 
 

@@ -289,8 +289,9 @@ class Transport:
         try:
             channel.start(call, request.encode(state.settles))
             await self._await_answer(state, request, call, channel, sent, patience, end)
+            is_answered = bool(call.answers)  # after a timeout, another thread may still deliver the answer
             result = channel.result_of(call)
-            if call.answers and (writer or isinstance(result, SynodError)):
+            if is_answered and (writer or isinstance(result, SynodError)):
                 _, log_time, body = call.answers[0]
                 lanes.note_log_time(log_time)
                 # An error with a revision is the write's own answer, so it also settles all earlier attempts.
@@ -327,10 +328,8 @@ class Transport:
                     return
         except BaseException:
             silence = 0 if channel.unanswered_since is None else time.monotonic() - channel.unanswered_since
-            cancelled = Result(
-                UnavailableError("canceled", "the call was cancelled"), is_cancelled=True, silence=silence
-            )
-            if next_step(state, cancelled).leaves:
+            error = UnavailableError("canceled", "the call was cancelled")
+            if next_step(state, Result(error, is_cancelled=True, silence=silence)).leaves:
                 self.lanes.leave(channel, has_timed_out=False)
             raise
 
