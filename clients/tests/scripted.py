@@ -7,6 +7,7 @@ import socket
 import socketserver
 import ssl
 import struct
+import threading
 import zlib
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
@@ -59,7 +60,14 @@ class Answer(NamedTuple):
     has_more: bool = False
 
 
-type Script = Answer | str | bytes | None | list[Script] | dict[str, Script] | Callable[[Seen], Script]
+class Delayed(NamedTuple):
+    """An answer that comes later. Other calls and pings are answered meanwhile."""
+
+    seconds: float
+    script: Script
+
+
+type Script = Answer | Delayed | str | bytes | None | list[Script] | dict[str, Script] | Callable[[Seen], Script]
 
 
 def frame(kind: int, request_id: int, body: bytes, flags: int = 0) -> bytes:
@@ -194,6 +202,8 @@ class Connection(socketserver.StreamRequestHandler):
         if isinstance(script, Answer):
             body = struct.pack(">HQ", script.status, LOG_TIME) + script.body
             self.wfile.write(frame(ANSWER, request_id, body, int(script.has_more)))
+        elif isinstance(script, Delayed):
+            threading.Timer(script.seconds, self.play, [script.script, call, request_id]).start()
         elif isinstance(script, bytes):
             self.wfile.write(script)
         elif isinstance(script, list):
@@ -231,8 +241,9 @@ def scripted(
 ) -> Iterator[tuple[str, Calls]]:
     """Yields the URL and the list of calls. Each call gets the next script, and the last one is repeated.
 
-    A script is an `Answer`, `None` for no answer, `LOST`, `FROZEN`, or raw bytes. It can also be a list of scripts to
-    play in order, a dict with the script for each path (without query and subject), or a function that chooses one.
+    A script is an `Answer`, `Delayed`, `None` for no answer, `LOST`, `FROZEN`, or raw bytes. It can also be a list of
+    scripts to play in order, a dict with the script for each path (without query and subject), or a function that
+    chooses one.
 
     `upgrade` is the response to the request for a channel, or `LOST` or `FROZEN`. A list has one per connection.
     """

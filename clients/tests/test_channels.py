@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from harness import Cluster, Driver, FarLink, hexed, wait_for
-from scripted import Script, Seen, done, scripted
+from scripted import Delayed, done, scripted
 
 Start = Callable[..., Driver]
 
@@ -57,12 +57,7 @@ def test_census_leaves_one_connection(start: Start, tmp_path: Path) -> None:
 
 
 def test_lock_after_a_long_wait_is_renewed_first(start: Start) -> None:
-    def answer(call: Seen) -> Script:
-        if call.path == "/v1/locks/":
-            time.sleep(1.4)  # over a quarter of the TTL, and less than a ping may take
-        return done()
-
-    with scripted(answer) as (url, seen):
+    with scripted(done(), Delayed(1.5, done()), done()) as (url, seen):
         start(url)("lock", "k", "", 5000)
         assert [it.path for it in seen[:3]] == ["/v1/leases", "/v1/locks/", "/v1/renewals"]
 
