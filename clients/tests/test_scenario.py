@@ -31,11 +31,7 @@ TTL_MS = 5000
 # For each role, its bugs: what the check must say, and for each language a file, its right code and the wrong code.
 BUGS = {
     ("Counter", "ran twice"): {  # a new name for each retry
-        "python": (
-            "src/synod/_transport.py",
-            "self._attempt(state, request, message,",
-            "self._attempt(state, request, message_of(request),",
-        ),
+        "python": ("src/synod/_transport.py", "if writer and not state.may_have_run:", "if writer:"),
         "go": ("transport.go", "case state.mayHaveRun:", "case false:"),
         "javascript": (
             "src/transport.js",
@@ -49,7 +45,7 @@ BUGS = {
         "javascript": ("src/retry.js", "mayHaveRun: state.isWrite", "mayHaveRun: false"),
     },
     ("Watcher", "gap or duplicate"): {  # a watch resumes where it began
-        "python": ("src/synod/_watch.py", 'self._after = fields.get("revision", self._after)', ""),
+        "python": ("src/synod/_watch.py", "self._after = revision", ""),
         "go": ("watch.go", "w.moveTo(event.Revision)", ""),
         "javascript": ("src/watch.js", "position.after = data.revision ?? position.after;", ""),
     },
