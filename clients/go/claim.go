@@ -35,9 +35,7 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, wa
 
 	holder := strings.ToValidUTF8(cmp.Or(options.Holder, hostname()), "\ufffd")
 	body := object{}.with("lease", id).with("holder", holder).withJSON("keep_place", waits)
-	if options.Holders != 0 {
-		body = body.withJSON("holders", options.Holders)
-	}
+	body = body.withJSON("holders", cmp.Or(options.Holders, 1))
 	if waits {
 		body = body.withJSON("wait_ms", int64(foreverMs))
 	}

@@ -35,7 +35,7 @@ type Lease struct {
 type Lock struct {
 	*Lease
 	Token int64 // larger than that of every earlier holder of the lock, or of the seat
-	Seat  int   // from 1 to Holders, and no other holder has it; 0 for a plain lock
+	Seat  int   // from 1 to Holders, and no other holder has it
 }
 
 // LockOptions has the settings of a lock. Every field has a default.
@@ -44,7 +44,7 @@ type LockOptions struct {
 	Holder string        // tells people who has the lock; the host name by default
 	Strict bool          // has no effect, because every lock reports its loss with [ErrLockLost]
 
-	Holders int // how many may have the lock at once, each with a seat; 0 for a plain lock
+	Holders int // how many may have the lock at once, each with a seat; 1 by default
 }
 
 // Holder is who has a lock.

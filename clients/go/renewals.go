@@ -89,12 +89,6 @@ func (c *Client) renew(leases []*Lease) {
 		holds[i] = l.hold
 	}
 	sent, lost, err := c.sendRenewals(context.Background(), holds, leases[0].ttl)
-	if err != nil && !errors.Is(err, ErrUnavailable) && len(leases) > 1 {
-		// The refusal may concern only one of them.
-		go c.renew(leases[:len(leases)/2])
-		go c.renew(leases[len(leases)/2:])
-		return
-	}
 
 	for i, l := range leases {
 		switch {
