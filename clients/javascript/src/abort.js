@@ -1,5 +1,4 @@
 // Waits that a signal ends. All calls share one listener on a signal, because Node.js warns about more than ten.
-import { scheduler } from 'node:timers/promises';
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();
@@ -31,12 +30,16 @@ function subscribe(signal) {
 }
 
 /**
- * Waits for a random time of at least half of `mostMs`, or until the signal aborts.
- * @type {(mostMs: number, signal?: AbortSignal) => Promise<void>}
+ * Waits until the time is over or the signal aborts, or else for the result of a promise.
+ * @type {<T>(ms: number, signal?: AbortSignal, promise?: Promise<T>) => Promise<T | undefined>}
  */
-export async function pause(mostMs, signal) {
-  const own = new AbortController();
-  const detach = onAbort(signal, () => own.abort());
-  await scheduler.wait(Math.max(0, mostMs) * (1 - Math.random() / 2), { signal: own.signal }).catch(() => {});
-  detach();
+export function wait(ms, signal, promise) {
+  const { promise: ended, resolve, reject } = Promise.withResolvers();
+  const timer = setTimeout(resolve, Math.max(0, ms));
+  const detach = onAbort(signal, () => resolve(undefined));
+  promise?.then(resolve, reject);
+  return /** @type {Promise<any>} */ (ended).finally(() => {
+    clearTimeout(timer);
+    detach();
+  });
 }

@@ -9,10 +9,13 @@ const TYPES = {
   callsMax: ['Number'],
   clusterId: ['String'],
   holder: ['String'],
+  holders: ['Number'],
   initial: ['Boolean'],
+  keysOnly: ['Boolean'],
   limit: ['Number'],
   onRetry: ['Function', 'AsyncFunction'],
   secret: ['String'],
+  stale: ['Boolean'],
   strict: ['Boolean'],
   timeoutMs: ['Number'],
   tls: ['Object'],
@@ -22,7 +25,7 @@ const TYPES = {
   version: ['Number'],
 };
 // A call works without these options, so a value of another type is ignored.
-const DISPENSABLE = ['callsMax', 'onRetry', 'strict', 'turnTimeoutMs'];
+const DISPENSABLE = ['callsMax', 'keysOnly', 'onRetry', 'stale', 'strict', 'turnTimeoutMs'];
 
 /** @type {Set<string>} */
 const warnings = new Set();

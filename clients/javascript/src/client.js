@@ -1,28 +1,24 @@
 import { checkType, checked, refuseCallback, stemOf, typeOf, warn } from './arguments.js';
-import { answerOf, encode, entryOf, escape, textOf, toBytes } from './data.js';
-import { NotDoneError, SynodError, UnknownOutcomeError } from './errors.js';
+import { answerOf, encode, fromJson, pathOf, textOf, toBytes, toJson } from './data.js';
+import { NotDoneError, UnavailableError } from './errors.js';
 import { follow } from './follow.js';
-import { Gets, find } from './gets.js';
-import { Lease, Upkeep, grant } from './lease.js';
-import { Locks } from './lock.js';
+import { Gets } from './gets.js';
+import { find, pages, put } from './keys.js';
+import { Lease, grant } from './lease.js';
+import { claim } from './lock.js';
+import { Renewals } from './renewals.js';
 import { Transport } from './transport.js';
 import { watch } from './watch.js';
 
-/** @import { Bytes, Entry, Json, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
+/** @import { Bytes, Entry, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
+/** @import { ListOptions, ReadOptions } from './keys.js' */
 /** @import { Holder, Lock, LockOptions } from './lease.js' */
-/** @import { ClientOptions, Urls } from './transport.js' */
+/** @import { ClientOptions, Urls } from './settings.js' */
 /** @typedef {{ signal?: AbortSignal | undefined }} Abortable */
 /**
  * @typedef {Abortable & { prefix?: boolean | undefined, after?: number | undefined, initial?: boolean | undefined }}
  *   WatchOptions
  */
-
-const PAGE_KEYS = 1000;
-// The keys that one transaction of `#deletePages` deletes.
-const DELETION_KEYS = 500;
-// How a node of 0.14.0, and a newer one before `synod finish-upgrade`, refuse to delete a prefix in one write.
-const BEFORE_PREFIX_DELETES = ['bad_request', 'not_supported'];
-const KEY_WRITES = ['put', 'delete', 'expire', 'incr', 'append'];
 
 /**
  * A client of one cluster. It connects at its first request, and needs no closing.
@@ -37,8 +33,7 @@ const KEY_WRITES = ['put', 'delete', 'expire', 'incr', 'append'];
 export class Client {
   #transport;
   #gets;
-  #upkeep;
-  #locks;
+  #renewals;
 
   /**
    * @param {ClientOptions | Urls} [settings] The options, or only the nodes' URLs.
@@ -54,24 +49,21 @@ export class Client {
       this.#transport = new Transport({ ...options, urls: /** @type {Urls} */ (settings) });
     }
     this.#gets = new Gets(this.#transport);
-    this.#upkeep = new Upkeep(this.#transport);
-    this.#locks = new Locks(this.#upkeep);
+    this.#renewals = new Renewals(this.#transport);
   }
 
   /**
    * Reads a key, now or as it was at the revision `at`. The result is undefined if it does not exist.
    * It throws a `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
+   * With `stale`, it needs only one node, and may return an old value. The next one may even be older.
    * @param {Bytes} key
-   * @param {Abortable & { at?: number | undefined }} [options]
+   * @param {ReadOptions} [options]
    * @returns {Promise<Entry | undefined>}
    */
   async get(key, options) {
-    const { at, signal } = options ? checked(options, 'at', 'signal') : {};
-    const { length } = typeof key === 'string' ? key : toBytes(key);
-    if (length === 0) throw new NotDoneError('bad_request', 'a key must not be empty');
-    if (at === undefined || at === null) return this.#gets.get(key, signal);
-    const found = await find(this.#transport, `/v1/keys/${escape(key)}?at=${at}`, signal);
-    return found && entryOf(found, at);
+    const { at, stale, signal } = options ? checked(options, 'at', 'stale', 'signal') : {};
+    if ((at === undefined || at === null) && !stale) return this.#gets.get(key, signal);
+    return (await find(this.#transport, key, { at, stale, signal }))?.entry;
   }
 
   /**
@@ -83,8 +75,8 @@ export class Client {
    */
   async put(key, value, options = {}) {
     if (options && typeof options !== 'object') checkType('options', options, 'Object'); // it would be no TTL
-    const { signal, ...expiry } = checked(options, 'signal'); // the node refuses fields that it does not know
-    return (await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal })).revision;
+    const { signal, ...expiry } = checked(options, 'signal');
+    return await put(this.#transport, key, value, expiry, signal);
   }
 
   /**
@@ -104,8 +96,10 @@ export class Client {
     checkType('version', version, 'Number');
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
     const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
-    const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
-    return result.held ? result.revision : undefined;
+    return put(this.#transport, key, value, { ...expiry, if_version: version }, signal).catch((error) => {
+      if (error instanceof NotDoneError && error.code === 'precondition_failed') return undefined;
+      throw error;
+    });
   }
 
   /**
@@ -127,37 +121,9 @@ export class Client {
    */
   async deletePrefix(prefix, options = {}) {
     const { signal } = checked(options, 'signal');
-    if (escape(prefix) === '') throw new NotDoneError('bad_request', 'the prefix to delete must not be empty');
-    try {
-      const request = { method: 'DELETE', path: `/v1/keys?prefix=${escape(prefix)}`, once: true, signal };
-      return (await this.#transport.call(request)).result.count;
-    } catch (error) {
-      if (!(error instanceof NotDoneError && BEFORE_PREFIX_DELETES.includes(error.code))) throw error;
-    }
-    return this.#deletePages(prefix, { signal });
-  }
-
-  /**
-   * For a cluster of protocol version 8, where an abandoned `DELETE` could go on after a retry has returned.
-   * @param {Bytes} prefix
-   * @param {Abortable} options
-   * @returns {Promise<number>}
-   */
-  async #deletePages(prefix, options) {
-    let count = 0;
-    let page;
-    try {
-      do {
-        page = await this.#page(prefix, `keys_only&limit=${DELETION_KEYS}`, page, options);
-        const then = page.entries.map((/** @type {Json} */ entry) => ({ op: 'delete', key: textOf(entry, 'key') }));
-        if (then.length > 0) count += (await this.txn({ then }, options)).answers.filter(({ found }) => found).length;
-      } while (textOf(page, 'next'));
-      return count;
-    } catch (cause) {
-      if (count === 0) throw cause;
-      const code = cause instanceof SynodError ? cause.code : 'canceled';
-      throw new UnknownOutcomeError(code, `at least ${count} keys are deleted: ${cause}`, { cause });
-    }
+    if (toBytes(prefix).length === 0) throw new NotDoneError('bad_request', 'the prefix to delete must not be empty');
+    const path = pathOf('/v1/keys', { prefix });
+    return fromJson(await this.#transport.call({ method: 'DELETE', path, once: true, signal })).count;
   }
 
   /**
@@ -205,28 +171,24 @@ export class Client {
   async txn(txn, options = {}) {
     checkType('txn', txn, 'Object'); // a misspelled `if` reaches the node, which refuses it
     const { signal } = checked(options, 'signal');
-    const body = Object.fromEntries(Object.entries(txn).map(([name, items]) => [name, items?.map(encode)]));
-    const { result } = await this.#transport.call({ path: '/v1/txn', body, once: true, signal });
-    throwFailedWrite(body, result);
+    const body = toJson(Object.fromEntries(Object.entries(txn).map(([name, items]) => [name, items?.map(encode)])));
+    const result = fromJson(await this.#transport.call({ method: 'POST', path: '/v1/txn', body, once: true, signal }));
     return { held: result.held, answers: result.answers.map(answerOf), revision: result.revision };
   }
 
   /**
    * Yields the keys with a prefix in order, all at one revision. It reads each page when the loop needs it.
-   * `limit` is the most keys to yield, and `at` an earlier revision to read.
+   * `limit` is the most keys to yield, and `at` an earlier revision to read. `stale` is as for `get`.
+   * With `keysOnly`, an entry has only its `key` and `revision`.
    * @param {Bytes} [prefix]
-   * @param {Abortable & { limit?: number | undefined, at?: number | undefined }} [options]
+   * @param {ListOptions} [options]
    * @returns {AsyncGenerator<Entry, void, void>}
    */
   async *list(prefix = '', options = {}) {
-    let { limit = Infinity, at, signal } = checked(options, 'limit', 'at', 'signal');
-    let page;
-    do {
-      page = await this.#page(prefix, `limit=${Math.min(limit, PAGE_KEYS)}`, page, { at, signal });
-      at ??= Number(page.revision);
-      limit -= page.entries.length;
-      for (const entry of page.entries) yield entryOf(entry, at);
-    } while (limit > 0 && textOf(page, 'next'));
+    options = checked(options, 'limit', 'at', 'keysOnly', 'stale', 'signal');
+    for await (const { entries } of pages(this.#transport, prefix, options)) {
+      for (const entry of entries) yield entry;
+    }
   }
 
   /**
@@ -238,27 +200,15 @@ export class Client {
   async count(prefix = '', options = {}) {
     let { at, signal } = checked(options, 'at', 'signal');
     let count = 0;
-    let page;
+    let start;
     do {
-      page = await this.#page(prefix, 'count_only', page, { at, signal });
+      const path = pathOf('/v1/keys', { prefix: toBytes(prefix), count_only: true, at, start });
+      const page = fromJson(await this.#transport.call({ method: 'GET', path, signal }));
       at ??= Number(page.revision);
+      start = textOf(page, 'next');
       count += page.count;
-    } while (textOf(page, 'next'));
+    } while (start);
     return count;
-  }
-
-  /**
-   * @param {Bytes} prefix
-   * @param {string} query
-   * @param {Json | undefined} previous The page before this one.
-   * @param {Abortable & { at?: number | undefined }} options
-   * @returns {Promise<Json>}
-   */
-  async #page(prefix, query, previous, { at, signal }) {
-    let path = `/v1/keys?prefix=${escape(prefix)}&${query}`;
-    if (at !== undefined) path += `&at=${at}`;
-    if (previous) path += `&start=${escape(textOf(previous, 'next'))}`;
-    return (await this.#transport.call({ path, signal })).result;
   }
 
   /**
@@ -274,11 +224,10 @@ export class Client {
   watch(key, options = {}, ...surplus) {
     refuseCallback(surplus, 'loop over the result with `for await`');
     const { prefix, after, initial, signal } = checked(options, 'prefix', 'after', 'initial', 'signal');
-    if (prefix && typeof prefix === 'string' && escape(key) === '') {
+    if (prefix && typeof prefix === 'string' && key.length === 0) {
       warn('this watches every key: prefix must be true or false, and the key is the prefix');
     }
-    const path = `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`;
-    return watch(this.#transport, path, { after, needsInitial: initial }, signal);
+    return watch(this.#transport, { [prefix ? 'prefix' : 'key']: toBytes(key), after, initial }, { signal });
   }
 
   /**
@@ -286,14 +235,15 @@ export class Client {
    * Each copy shows one revision. A loop that falls behind by 100 ms skips to the newest copy.
    * If no node has the next change any more, it reads the keys again.
    * For many keys that change often, `watch` with `initial` saves the copies.
+   * With `stale`, if there is no first copy after the attempt timeout, one comes from any node, and has `isStale`.
    * @param {Bytes} prefix
-   * @param {Abortable} [options]
+   * @param {Abortable & { stale?: boolean | undefined }} [options]
    * @param {never[]} surplus
    * @returns {AsyncGenerator<Snapshot, void, void>}
    */
   follow(prefix, options = {}, ...surplus) {
     refuseCallback(surplus, 'loop over the result with `for await`');
-    return follow(this.#transport, `/v1/watch?prefix=${escape(prefix)}`, checked(options, 'signal').signal);
+    return follow(this.#transport, toBytes(prefix), checked(options, 'stale', 'signal'));
   }
 
   /**
@@ -303,7 +253,7 @@ export class Client {
    */
   async lease(options = {}) {
     const { ttlMs = 10_000, prefix = '', signal } = checked(options, 'ttlMs', 'prefix', 'signal');
-    return new Lease(this.#upkeep, await grant(this.#transport, prefix, ttlMs, signal));
+    return new Lease(this.#renewals, await grant(this.#renewals, prefix, ttlMs, signal));
   }
 
   /**
@@ -314,7 +264,15 @@ export class Client {
    * @returns {Promise<Lock>}
    */
   async lock(name, options = {}, ...surplus) {
-    return this.#locks.lock(name, lockOptions(options, surplus));
+    options = lockOptions(options, surplus);
+    for (;;) {
+      try {
+        return /** @type {Lock} */ (await claim(this.#renewals, name, options, true));
+      } catch (error) {
+        options.signal?.throwIfAborted();
+        if (!(error instanceof UnavailableError)) throw error; // otherwise, the waiter has lost its lease
+      }
+    }
   }
 
   /**
@@ -325,7 +283,7 @@ export class Client {
    * @returns {Promise<Lock | undefined>}
    */
   async tryLock(name, options = {}, ...surplus) {
-    return this.#locks.tryLock(name, lockOptions(options, surplus));
+    return claim(this.#renewals, name, lockOptions(options, surplus), false);
   }
 
   /**
@@ -362,36 +320,15 @@ export class Client {
    * @returns {Promise<Holder | undefined>}
    */
   async lockHolder(name, options = {}) {
-    const found = await find(this.#transport, `/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
-    return found && { name: textOf(found, 'value').replace(/^(.*),id=.*$/s, '$1'), token: found.created };
+    const key = Buffer.concat([toBytes('lock/'), toBytes(name)]);
+    const found = await find(this.#transport, key, { signal: checked(options, 'signal').signal });
+    return found && { name: found.entry.value.replace(/^(.*),id=.*$/s, '$1'), token: found.created };
   }
 }
 
 /** @type {(options: LockOptions, surplus: unknown[]) => LockOptions} */
 function lockOptions(options, surplus) {
   refuseCallback(surplus, 'only `withLock` takes a function');
-  return typeof options === 'number' && Array.isArray(surplus[0]) ? {} : options; // as in `names.map(client.lock)`
-}
-
-/**
- * Until a cluster is upgraded, the other writes of such a transaction stay. The error is then no `NotDoneError`.
- * @type {(body: Json, result: Json) => void}
- */
-function throwFailedWrite(body, result) {
-  if ('index' in result) {
-    const Kind = result.outcome === 'not_done' ? NotDoneError : UnknownOutcomeError;
-    throw new Kind(result.error, `${result.message} (${result.error})`, { cause: result });
-  }
-
-  // A node of 0.14.0 reports a lone failed write with status 200. Anything else promises no rollback.
-  const branch = result.held ? 'then' : 'else';
-  /** @type {Json[]} */
-  const answers = result.answers;
-  const opOf = (/** @type {number} */ index) => body[branch]?.[index]?.op;
-  const index = answers.findIndex(({ answer }, index) => answer === 'failed' && KEY_WRITES.includes(opOf(index)));
-  if (index < 0) return;
-
-  const { error } = answers[index];
-  const Kind = answers.length === 1 ? NotDoneError : UnknownOutcomeError;
-  throw new Kind(error, `${branch}[${index}] (${opOf(index)}) failed (${error})`);
+  if (typeof options === 'number' && Array.isArray(surplus[0])) return {}; // as in `names.map(client.lock)`
+  return checked(options, 'ttlMs', 'holder', 'holders', 'strict', 'signal');
 }

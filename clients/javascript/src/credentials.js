@@ -1,7 +1,6 @@
-// The secret and the TLS settings, with the connections that use them.
+// The secret and the TLS settings, which follow their files.
+import { X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
-import http from 'node:http';
-import https from 'node:https';
 import { resolve } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
@@ -10,29 +9,28 @@ import { isDeepStrictEqual } from 'node:util';
  * @typedef {object} Identity The credentials at one time.
  * @property {Record<string, string>} files The contents, by the name of the variable.
  * @property {string} secret
- * @property {http.Agent[]} agents One for each node.
+ * @property {import('node:https').RequestOptions | undefined} tls
  */
 
-// A node closes an idle connection after 75 s. Idle connections do not keep the process alive.
-const IDLE_MS_MAX = 60_000;
-// Renewals and lock requests need connections beside those of the calls.
-const SPARE_CONNECTIONS = 192;
+const LOCAL_HOSTS = ['localhost', '127.0.0.1', '[::1]'];
+// The cluster and the role in a certificate's alternative names. Node.js escapes the commas within a name.
+const SYNOD_NAME = /(?:^|, )URI:synod:\/\/([^/,]*)\/(\w+)\//;
 
 export class Credentials {
   #urls;
   #secret;
   #tls;
   #paths;
-  #pool;
+  #usesEndpoints;
 
   /**
    * @param {URL[]} urls
    * @param {string | undefined} secret
    * @param {import('node:tls').SecureContextOptions | undefined} tls
-   * @param {number} callsMax
+   * @param {boolean} usesEndpoints
    */
-  constructor(urls, secret, tls, callsMax) {
-    this.#pool = { keepAlive: true, maxFreeSockets: callsMax + SPARE_CONNECTIONS, timeout: IDLE_MS_MAX };
+  constructor(urls, secret, tls, usesEndpoints) {
+    this.#usesEndpoints = usesEndpoints;
     this.#urls = urls;
     this.#secret = secret ?? (process.env.SYNOD_SECRET || undefined);
     this.#tls = tls;
@@ -52,9 +50,8 @@ export class Credentials {
       if (isBeingWritten || isDeepStrictEqual(files, previous.files)) return;
       this.current = this.#identityOf(files);
     } catch {
-      return; // in the middle of a rotation, a file can be missing or not fit the others
+      // In the middle of a rotation, a file can be missing or not fit the others.
     }
-    previous.agents.forEach(closeIdle);
   }
 
   /**
@@ -85,27 +82,32 @@ export class Credentials {
     }
     const secret = (this.#secret ?? files.SYNOD_SECRET_FILE ?? '').trim(); // also without a byte-order mark
     if (/[^ -~]/.test(secret)) throw new TypeError('the secret must be one line of ASCII');
+    const exposed = this.#urls.find((url) => !isTls(url) && !LOCAL_HOSTS.includes(url.hostname));
+    if (secret && exposed) throw new TypeError(`${exposed.origin} would get the secret unencrypted: use https://`);
+    if (this.#tls || !this.#urls.some(isTls)) return { files, secret, tls: this.#tls };
+
     const { SYNOD_TLS_CA: ca, SYNOD_TLS_CERT: cert, SYNOD_TLS_KEY: key } = files;
-    const agents = this.#urls.map((url) => {
-      if (isTls(url)) {
-        const tls = this.#tls ?? { secureContext: createSecureContext({ ca, cert, key }) };
-        return new https.Agent({ ...this.#pool, ...tls });
-      }
-      if (secret && !['localhost', '127.0.0.1', '[::1]'].includes(url.hostname)) {
-        throw new TypeError(`${url.origin} would get the secret unencrypted: use https://`);
-      }
-      return new http.Agent(this.#pool);
-    });
-    return { files, secret, agents };
+    const tls = { secureContext: createSecureContext({ ca, cert, key }) };
+    return { files, secret, tls: this.#usesEndpoints ? { ...tls, checkServerIdentity: nodeCheck(cert) } : tls };
   }
+}
+
+/**
+ * As for the `synod` command, any address of a node works, so its certificate need not list the host. It must be that
+ * of a node, and of the same cluster as the client's own certificate, if there is one.
+ * @type {(own?: string) => typeof import('node:tls').checkServerIdentity}
+ */
+function nodeCheck(own) {
+  const expected = own && new X509Certificate(own).subjectAltName?.match(SYNOD_NAME)?.[1];
+  return (_, { subjectaltname }) => {
+    const [, cluster, role] = subjectaltname?.match(SYNOD_NAME) ?? [];
+    if (role !== 'node') return new Error('the certificate is not that of a node');
+    if (expected && cluster !== expected) return new Error(`the certificate is for ${cluster}, not ${expected}`);
+    return undefined;
+  };
 }
 
 /** @type {(url: URL) => boolean} */
 export function isTls(url) {
   return url.protocol === 'https:';
-}
-
-/** @type {(agent: http.Agent) => void} */
-export function closeIdle(agent) {
-  for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
 }

@@ -66,10 +66,17 @@ import { isUint8Array } from 'node:util/types';
  * @property {number} revision
  * @property {Map<string, string>} values
  * @property {Map<string, string>} collections The type of each key that holds a Redis collection. Its value is empty.
+ * @property {boolean | undefined} [isStale] The copy comes from a stale read, so it may be old.
+ */
+
+/**
+ * @typedef {WatchEvent & { emptied?: { start: string, end: string }[], isStale?: boolean }} Update An event that may
+ *   empty ranges before its changes. An empty end is no bound.
  */
 
 // In bytes that are not UTF-8, each byte above 0x7f becomes a lone surrogate. So any key or value fits a string.
 const ESCAPE = 0xdc00;
+const BYTE_FIELDS = ['key', 'value', 'lease', 'prefix'];
 
 /**
  * The exact bytes of a key or value that was read, even if they are not UTF-8.
@@ -77,26 +84,60 @@ const ESCAPE = 0xdc00;
  * @returns {Buffer}
  */
 export function toBytes(text) {
-  if (isUint8Array(text)) return Buffer.from(text.buffer, text.byteOffset, text.length);
+  if (isUint8Array(text)) return Buffer.from(text); // a copy, so that the caller may change its own during a call
   if (typeof text !== 'string') throw new TypeError(`keys and values are strings or bytes, not ${typeof text}`);
-  if (!/\p{Surrogate}/u.test(text)) return Buffer.from(text);
+  if (text.isWellFormed()) return Buffer.from(text);
   if (/(?![\udc80-\udcff])\p{Surrogate}/u.test(text)) throw new TypeError('the string has half a surrogate pair');
   const parts = text.split(/([\udc80-\udcff]+)/u);
   return Buffer.concat(parts.map((part, index) => Buffer.from(part, index % 2 ? 'latin1' : 'utf8')));
 }
 
-/** @type {(fields: Json, name: string) => string} */
-export function textOf(fields, name) {
-  const encoded = fields[`${name}_base64`];
-  if (encoded === undefined) return fields[name] ?? '';
-  const units = Uint16Array.from(Buffer.from(encoded, 'base64'), (byte) => (byte < 0x80 ? byte : ESCAPE + byte));
+/** @type {(bytes: Buffer, start?: number, end?: number) => string} */
+export function toText(bytes, start, end) {
+  const text = bytes.toString('utf8', start, end);
+  if (!text.includes('\ufffd') || isUtf8(bytes.subarray(start, end))) return text;
+  const units = new Uint16Array(bytes.subarray(start, end)).map((byte) => (byte < 0x80 ? byte : ESCAPE + byte));
   return Buffer.from(units.buffer).toString('utf16le');
 }
 
+/** @type {(fields: Json, name: string) => string} */
+export function textOf(fields, name) {
+  const encoded = fields[`${name}_base64`];
+  return encoded === undefined ? (fields[name] ?? '') : toText(Buffer.from(encoded, 'base64'));
+}
+
+/** @type {(fields: Json) => Buffer} */
+export const toJson = (fields) => Buffer.from(JSON.stringify(fields));
+/** @type {(reply: { body: Buffer }) => Json} */
+export const fromJson = ({ body }) => JSON.parse(body.toString());
+
+/**
+ * A path with its query, where `true` is a flag. The node refuses parameters that it does not know.
+ * @type {(path: string, query: Json) => string}
+ */
+export function pathOf(path, query) {
+  const parts = [];
+  for (const [name, value] of Object.entries(query)) {
+    if (value === undefined || value === null || value === false) continue;
+    const part = escape(fieldName(name, value));
+    parts.push(value === true ? part : `${part}=${escape(isUint8Array(value) ? value : String(value))}`);
+  }
+  return parts.length > 0 ? `${path}?${parts.join('&')}` : path;
+}
+
 /** @type {(text: Bytes) => string} */
-export function escape(text) {
+function escape(text) {
   const percent = (/** @type {string} */ byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
   return toBytes(text).toString('latin1').replace(/[^\w-]/g, percent);
+}
+
+/** The API's name of a field, whose value it checks. @type {(name: string, value: unknown) => string} */
+function fieldName(name, value) {
+  // JSON would turn NaN into null, which means the default.
+  if (typeof value === 'number' && !Number.isSafeInteger(value)) {
+    throw new RangeError(`${name} must be a whole number below 2 ** 53, not ${value}`);
+  }
+  return name === 'ttlMs' ? 'ttl_ms' : name;
 }
 
 /**
@@ -105,13 +146,7 @@ export function escape(text) {
  */
 export function encode(fields) {
   const encoded = Object.entries(fields).map(([name, value]) => {
-    // JSON would turn NaN into null, which means the default.
-    if (typeof value === 'number' && !Number.isSafeInteger(value)) {
-      throw new RangeError(`${name} must be a whole number below 2 ** 53, not ${value}`);
-    }
-    if (value === undefined || !['key', 'value', 'lease', 'prefix'].includes(name)) {
-      return [name === 'ttlMs' ? 'ttl_ms' : name, value];
-    }
+    if (value === undefined || !BYTE_FIELDS.includes(name)) return [fieldName(name, value), value];
     const bytes = toBytes(value);
     return isUtf8(bytes) ? [name, bytes.toString()] : [`${name}_base64`, bytes.toString('base64')];
   });
@@ -122,15 +157,9 @@ export function encode(fields) {
  * Adds the type of a key. That of a string is not enumerable, because programs compare whole entries and changes.
  * @type {<T extends object>(fields: T, type?: string) => T}
  */
-function withType(fields, type = 'string') {
+export function withType(fields, type = 'string') {
   const enumerable = type !== 'string';
   return Object.defineProperty(fields, 'type', { value: type, enumerable, writable: true, configurable: true });
-}
-
-/** @type {(json: Json, revision: number) => Entry} */
-export function entryOf(json, revision) {
-  const { version, ttl_ms: ttlMs } = json;
-  return withType({ key: textOf(json, 'key'), value: textOf(json, 'value'), version, ttlMs, revision }, json.type);
 }
 
 /** @type {(json: Json) => Answer} */
@@ -145,13 +174,4 @@ export function answerOf(json) {
 
 function refuseRoundedSum() {
   throw new RangeError('the key was changed, but its sum is beyond 2 ** 53: `get` returns its exact digits');
-}
-
-/** @type {(json: Json) => Change[]} */
-export function changesOf({ changes = [] }) {
-  return changes.map((/** @type {Json} */ json) => {
-    const key = textOf(json, 'key');
-    if (json.change !== 'put') return { key, value: undefined };
-    return withType({ key, value: textOf(json, 'value') }, json.type);
-  });
 }

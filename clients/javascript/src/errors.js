@@ -42,3 +42,8 @@ export class LockLostError extends SynodError {}
 export function isOutage(error) {
   return [UnavailableError, UnknownOutcomeError, LostError, LockLostError].some((kind) => error instanceof kind);
 }
+
+/** @type {(error: SynodError) => UnavailableError} */
+export function transient({ code, message, status }) {
+  return new UnavailableError(code, message, { status });
+}

@@ -1,28 +1,29 @@
 // A copy of the keys with a prefix. The changes are read in the background, also while the consumer is busy.
 import { scheduler } from 'node:timers/promises';
-import { onAbort } from './abort.js';
+import { onAbort, wait } from './abort.js';
 import { toBytes } from './data.js';
 import { CompactedError } from './errors.js';
-import { watch } from './watch.js';
+import { pages } from './keys.js';
+import { RESUME_PAUSE_MS, watch } from './watch.js';
 
-/** @import { Snapshot } from './data.js' */
+/** @import { Snapshot, Update } from './data.js' */
 /** @import { Transport } from './transport.js' */
-/** @import { Update } from './watch.js' */
 
 // A consumer that has not been up to date for so long skips to the newest copy.
 const LAG_MS_MAX = 100;
 
 /**
  * @param {Transport} transport
- * @param {string} path
- * @param {AbortSignal} [signal]
+ * @param {Buffer} prefix
+ * @param {{ stale?: boolean, signal?: AbortSignal }} options
  * @returns {AsyncGenerator<Snapshot, void, void>}
  */
-export async function* follow(transport, path, signal) {
+export async function* follow(transport, prefix, { stale, signal }) {
   const mirror = new Mirror();
   const ended = new AbortController();
   const detach = onAbort(signal, () => ended.abort(signal?.reason));
-  feed(transport, path, mirror, ended.signal).catch((error) => mirror.end(error));
+  feed(transport, prefix, mirror, ended.signal).catch((error) => mirror.end(error));
+  if (stale) feedStale(transport, prefix, mirror, ended.signal);
   try {
     for (;;) {
       const snapshot = await mirror.next();
@@ -35,13 +36,13 @@ export async function* follow(transport, path, signal) {
   }
 }
 
-/** @type {(transport: Transport, path: string, mirror: Mirror, signal: AbortSignal) => Promise<never>} */
-async function feed(transport, path, mirror, signal) {
+/** @type {(transport: Transport, prefix: Buffer, mirror: Mirror, signal: AbortSignal) => Promise<never>} */
+async function feed(transport, prefix, mirror, signal) {
   for (;;) {
     try {
       /** @type {Update[]} */
       let write = [];
-      for await (const event of watch(transport, path, { needsInitial: true, wantsEmptied: true }, signal)) {
+      for await (const event of watch(transport, { prefix, initial: true }, { wantsEmptied: true, signal })) {
         write.push(event);
         if (event.isContinued) continue;
         mirror.push(write);
@@ -53,13 +54,32 @@ async function feed(transport, path, mirror, signal) {
   }
 }
 
+/**
+ * Reads the keys from any node, while the mirror still lacks its first copy.
+ * @type {(transport: Transport, prefix: Buffer, mirror: Mirror, signal: AbortSignal) => Promise<void>}
+ */
+async function feedStale(transport, prefix, mirror, signal) {
+  await wait(transport.settings.attemptTimeoutMs, signal);
+  while (!signal.aborted && !mirror.hasBegun) {
+    try {
+      const all = await Array.fromAsync(pages(transport, prefix, { stale: true, signal }));
+      const changes = all.flatMap(({ entries }) => entries);
+      if (!mirror.hasBegun) mirror.push([{ revision: all[0].revision, changes, isInitial: true, isStale: true }]);
+    } catch {
+      await wait(RESUME_PAUSE_MS, signal); // the watch reports a final refusal
+    }
+  }
+}
+
 /** The followed keys, and the updates that arrived in at most `LAG_MS_MAX`. */
 class Mirror {
+  hasBegun = false;
   /** @type {Map<string, string>} */
   #values = new Map();
   /** @type {Map<string, string>} */
   #collections = new Map();
-  #revision = 0;
+  /** @type {{ revision: number, isStale?: boolean }} */
+  #position = { revision: 0 };
   /** The consumer has not seen the values. */
   #isNew = false;
   /** The events of each write. @type {Update[][]} */
@@ -73,6 +93,7 @@ class Mirror {
 
   /** @param {Update[]} write */
   push(write) {
+    this.hasBegun = true;
     if (this.#wake) this.#current = performance.now();
     this.#pending.push(write);
     this.#skipIfBehind();
@@ -101,7 +122,7 @@ class Mirror {
     if (!this.#isNew) this.#apply(1);
     this.#isNew = false;
     if (this.#pending.length === 0) this.#current = performance.now();
-    return { revision: this.#revision, values: new Map(this.#values), collections: new Map(this.#collections) };
+    return { ...this.#position, values: new Map(this.#values), collections: new Map(this.#collections) };
   }
 
   #skipIfBehind() {
@@ -110,19 +131,19 @@ class Mirror {
 
   /** @param {number} count How many of the oldest pending writes. */
   #apply(count) {
-    for (const { revision, changes, isInitial, emptied = [] } of this.#pending.splice(0, count).flat()) {
+    for (const { revision, changes, isInitial, isStale, emptied = [] } of this.#pending.splice(0, count).flat()) {
       if (isInitial) {
         this.#values.clear();
         this.#collections.clear();
       }
-      for (const { start, end } of emptied) this.#empty(start, end);
+      for (const { start, end } of emptied) this.#empty(toBytes(start), toBytes(end));
       for (const { key, value, type } of changes) {
         if (value === undefined) this.#values.delete(key);
         else this.#values.set(key, value);
         if (type === undefined || type === 'string') this.#collections.delete(key);
         else this.#collections.set(key, type);
       }
-      this.#revision = revision;
+      this.#position = isStale ? { revision, isStale } : { revision };
       this.#isNew = true;
     }
   }

@@ -4,23 +4,18 @@
 // answer then sends a request of its own, and so has its own retries and errors.
 import { scheduler } from 'node:timers/promises';
 import { onAbort } from './abort.js';
-import { readText } from './attempt.js';
-import { encode, entryOf, escape, textOf } from './data.js';
-import { NotDoneError, isOutage } from './errors.js';
+import { encode, fromJson, textOf, toBytes, toJson, withType } from './data.js';
+import { NotDoneError } from './errors.js';
+import { find } from './keys.js';
 
-/** @import { IncomingMessage } from 'node:http' */
 /** @import { Bytes, Entry, Json } from './data.js' */
 /** @import { Timing, Transport } from './transport.js' */
 
 const KEYS_MAX = 64;
 // A longer key may be too long for the node, which would refuse the whole transaction.
 const KEY_LENGTH_MAX = 256;
-// A larger response is dropped unread, so that no get waits for the transfer of another one's value.
-const RESPONSE_BYTES_MAX = 1 << 20;
-// A longer value may be why a response was dropped.
-const VALUE_BYTES_MAX = RESPONSE_BYTES_MAX / KEYS_MAX / 2;
-// A longer value delays the others even in a response that fits.
-const SHARED_VALUE_BYTES_MAX = 1 << 16;
+// A longer value delays the other gets, and is cheaper as plain bytes than in JSON.
+const VALUE_BYTES_MAX = 1 << 14;
 // If more keys than this cannot share, no get tries it for a while.
 const UNSHARED_KEYS_MAX = 1024;
 const SUSPENSION_MS = 10_000;
@@ -28,8 +23,6 @@ const SUSPENSION_MS = 10_000;
 class Batch {
   isOpen = true;
   revision = 0;
-  /** The code of a failure that a lone get may not have. @type {string | undefined} */
-  refusal;
   /** @type {Timing} */
   timing = { waitedMs: 0 };
   /** @type {{ action: Json, resolve: (answer?: Json) => void }[]} */
@@ -65,42 +58,29 @@ class Batch {
   /** @param {Transport} transport */
   async #send(transport) {
     this.isOpen = false;
-    let reply;
+    let result;
     if (this.#gets.length - this.#aborted > 1) {
       this.#stop = new AbortController();
-      const body = { then: this.#gets.map(({ action }) => action) };
-      const request = { path: '/v1/txn', body, retries: false, read: readIfSmall, signal: this.#stop.signal };
-      // Each get meets the failure again, if it concerns that get.
-      reply = await transport.call(request, this.timing).catch((error) => {
-        if (error instanceof NotDoneError && (error.code === 'http' || !isOutage(error))) this.refusal = error.code;
-        return undefined;
-      });
-      if (reply?.result === null) this.refusal = 'too_large';
+      const { signal } = this.#stop;
+      const body = toJson({ then: this.#gets.map(({ action }) => action) });
+      const reply = transport.call({ method: 'POST', path: '/v1/txn', body, retries: false, signal }, this.timing);
+      result = await reply.then(fromJson).catch(() => undefined); // each get meets it again, if it concerns that get
     }
-    this.revision = reply?.result?.revision;
-    for (const [index, { resolve }] of this.#gets.entries()) resolve(reply?.result?.answers?.[index]);
+    this.revision = result?.revision;
+    for (const [index, { resolve }] of this.#gets.entries()) resolve(result?.answers?.[index]);
   }
 }
 
-/** @type {(response: IncomingMessage) => Promise<Json | null>} */
-async function readIfSmall(response) {
-  return JSON.parse((await readText(response, RESPONSE_BYTES_MAX)) || 'null');
-}
-
-/**
- * Whether a value takes more than this in a response, where a character takes 1 to 6 bytes.
- * @type {(found: Json, bytesMax: number) => boolean}
- */
-function isLarger(found, bytesMax) {
-  const text = found.value ?? found.value_base64 ?? '';
-  return 6 * text.length > bytesMax && (text.length > bytesMax || Buffer.byteLength(JSON.stringify(text)) > bytesMax);
+/** A code unit takes at most 3 bytes. @type {(value: string) => boolean} */
+function isLarge(value) {
+  return 3 * value.length > VALUE_BYTES_MAX && Buffer.byteLength(value.slice(0, VALUE_BYTES_MAX + 1)) > VALUE_BYTES_MAX;
 }
 
 export class Gets {
   #transport;
   /** @type {Batch | undefined} */
   #batch;
-  /** The keys that were forbidden or large at their last get. @type {Set<string>} */
+  /** The keys that were refused or large at their last get. @type {Set<string>} */
   #unshared = new Set();
   #suspendedUntil = 0;
 
@@ -112,62 +92,40 @@ export class Gets {
   /** @type {(bytes: Bytes, signal?: AbortSignal) => Promise<Entry | undefined>} */
   async get(bytes, signal) {
     signal?.throwIfAborted();
-    const isPlain = typeof bytes === 'string' && !/[\ud800-\udfff]/.test(bytes);
-    const action = isPlain ? { op: 'get', key: bytes } : encode({ op: 'get', key: bytes });
+    const isPlain = typeof bytes === 'string' && bytes.isWellFormed();
+    const action = isPlain ? { op: 'get', key: bytes } : encode({ op: 'get', key: toBytes(bytes) });
     const key = textOf(action, 'key');
-    if (key.length > KEY_LENGTH_MAX || this.#unshared.has(key) || performance.now() < this.#suspendedUntil) {
-      return this.#getAlone(key, signal);
-    }
+    const shares = key.length > 0 && key.length <= KEY_LENGTH_MAX && !this.#unshared.has(key);
+    if (!shares || performance.now() < this.#suspendedUntil) return this.#getAlone(key, signal);
+
     if (!this.#batch?.isOpen) this.#batch = new Batch(this.#transport);
     const batch = this.#batch;
     const answer = await batch.join(action, signal);
     if (answer?.answer === 'not_found') return undefined;
-    if (answer?.answer !== 'found') return this.#getAlone(key, signal, batch);
-    answer.key = key;
-    if (isLarger(answer, SHARED_VALUE_BYTES_MAX)) this.#exclude(key);
-    return entryOf(answer, batch.revision);
+    if (answer?.answer !== 'found') return this.#getAlone(key, signal, { ...batch.timing });
+
+    const value = textOf(answer, 'value');
+    if (isLarge(value)) this.#exclude(key);
+    return withType({ key, value, version: answer.version, ttlMs: answer.ttl_ms, revision: batch.revision });
   }
 
-  /** @type {(key: string, signal?: AbortSignal, batch?: Batch) => Promise<Entry | undefined>} */
-  async #getAlone(key, signal, batch) {
-    if (batch?.refusal === 'http') this.#suspend(); // a proxy may allow only GET
-    const isSuspect = batch?.refusal === 'too_large' || this.#unshared.has(key);
+  /** @type {(key: string, signal?: AbortSignal, timing?: Timing) => Promise<Entry | undefined>} */
+  async #getAlone(key, signal, timing) {
     try {
-      const found = await find(this.#transport, `/v1/keys/${escape(key)}`, signal, batch && { ...batch.timing });
-      if (found && isLarger(found, isSuspect ? VALUE_BYTES_MAX : SHARED_VALUE_BYTES_MAX)) this.#exclude(key);
+      const found = await find(this.#transport, key, { signal }, timing);
+      if (found && isLarge(found.entry.value)) this.#exclude(key);
       else this.#unshared.delete(key);
-      return found && entryOf(found, found.revision);
+      return found?.entry;
     } catch (error) {
-      if (error instanceof NotDoneError && error.code === 'forbidden') this.#exclude(key);
+      if (error instanceof NotDoneError && ['forbidden', 'wrong_type'].includes(error.code)) this.#exclude(key);
       throw error;
     }
   }
 
   /** @param {string} key */
   #exclude(key) {
-    if (this.#unshared.add(key).size > UNSHARED_KEYS_MAX) this.#suspend();
-  }
-
-  #suspend() {
+    if (this.#unshared.add(key).size <= UNSHARED_KEYS_MAX) return;
     this.#unshared.clear();
     this.#suspendedUntil = performance.now() + SUSPENSION_MS;
   }
-}
-
-/** @type {(transport: Transport, path: string, signal?: AbortSignal, timing?: Timing) => Promise<Json | undefined>} */
-export async function find(transport, path, signal, timing) {
-  let found;
-  try {
-    found = (await transport.call({ path, signal }, timing)).result;
-  } catch (error) {
-    if (error instanceof NotDoneError && error.code === 'not_found') return undefined;
-    throw error;
-  }
-
-  // A collection has an empty value, and a program that wrote that back would destroy it.
-  if (found.type && found.type !== 'string') {
-    const key = textOf(found, 'key');
-    throw new NotDoneError('wrong_type', `the key ${key} holds a Redis ${found.type}, and not a string`);
-  }
-  return found;
 }

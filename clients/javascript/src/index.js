@@ -1,10 +1,12 @@
-// A client for Synod's HTTP API: keys, transactions, watches, leases and locks. Begin with `Client`.
+// A client for Synod: keys, transactions, watches, leases and locks. Begin with `Client`.
 export { Client } from './client.js';
 export { toBytes } from './data.js';
-export * from './errors.js';
+export {
+  CompactedError, LockLostError, LostError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError, isOutage,
+} from './errors.js';
 export { Lease, Lock } from './lease.js';
 
-/** @typedef {import('./transport.js').ClientOptions} ClientOptions */
+/** @typedef {import('./settings.js').ClientOptions} ClientOptions */
 /** @typedef {import('./lease.js').LockOptions} LockOptions */
 /** @typedef {import('./lease.js').Holder} Holder */
 /** @typedef {import('./data.js').Condition} Condition */

@@ -1,75 +1,58 @@
-// Watch streams, which go on at another node when one ends.
-import { onAbort, pause } from './abort.js';
-import { changesOf, escape, textOf, toBytes } from './data.js';
-import { UnavailableError } from './errors.js';
+// Watches, which go on at another node when their call ends.
+import { wait } from './abort.js';
+import { BEHIND, ENDED } from './channel.js';
+import { pathOf } from './data.js';
+import { SynodError, UnavailableError } from './errors.js';
+import { Cursor, EVENT, readEvent } from './frames.js';
+import { LANE } from './lanes.js';
 
-/** @import { IncomingMessage } from 'node:http' */
-/** @import { Change, Json, WatchEvent } from './data.js' */
-/** @import { Transport } from './transport.js' */
+/** @import { Channel } from './channel.js' */
+/** @import { Bytes, Change, Update } from './data.js' */
+/** @import { Request, Transport } from './transport.js' */
+/** @typedef {{ key?: Bytes, prefix?: Bytes, after?: number, initial?: boolean }} Position The next call's query. */
 
-/**
- * @typedef {object} Position What one stream passes on to the next.
- * @property {number} [after] The last revision.
- * @property {boolean} [needsInitial] The present keys must be read first.
- * @property {boolean} [wantsEmptied] The events may have `emptied`.
- */
-
-/**
- * @typedef {WatchEvent & { emptied?: { start: Buffer, end: Buffer }[] }} Update An event that may empty ranges before
- *   its changes. An empty end is no bound.
- */
-
-// A healthy node sends an event at least every 10 s.
-const SILENCE_MS_MAX = 15_000;
+// After a failure, all watches pause equally long, so that the next node reads the missed changes once for all of them.
+export const RESUME_PAUSE_MS = 100;
 
 /**
  * @param {Transport} transport
- * @param {string} path
  * @param {Position} position
- * @param {AbortSignal} [signal]
+ * @param {{ wantsEmptied?: boolean, signal?: AbortSignal }} options
  * @returns {AsyncGenerator<Update, void, void>}
  */
-export async function* watch(transport, path, position, signal) {
+export async function* watch(transport, position, options) {
   /** Waits until it is known whether its write has another event. @type {Update | undefined} */
   let held;
   /** The last revision of the latest write that has several. */
   let writeEnd = 0;
   for (;;) {
-    /** The initial keys that the current stream has sent so far. @type {Map<string, Change>} */
+    /** The initial keys that the current call has sent so far. @type {Map<string, Change>} */
     const present = new Map();
-    for await (const [name, data] of events(transport, path, position, signal)) {
-      position.after = data.revision ?? position.after;
-      const isChange = name === 'change';
-      if (held && (isChange || data.revision >= writeEnd)) {
-        yield isChange && data.revision <= writeEnd ? { ...held, isContinued: true } : held;
+    const path = pathOf('/v1/watch', position);
+    for await (const { kind, lastRevision, event } of events(transport, { method: 'GET', path, ...options })) {
+      if (kind === EVENT.initial) {
+        collect(present, event.changes);
+        continue;
+      }
+      position.after = event.revision;
+
+      const isChange = kind === EVENT.change;
+      if (held && (isChange || event.revision >= writeEnd)) {
+        yield isChange && event.revision <= writeEnd ? { ...held, isContinued: true } : held;
         held = undefined;
       }
-
-      writeEnd = Math.max(writeEnd, data.last_revision ?? 0);
-      if (isChange && data.revision < writeEnd) held = updateOf(data);
-      else if (isChange) yield updateOf(data);
-      if (name === 'initial') collect(present, changesOf(data));
+      writeEnd = Math.max(writeEnd, lastRevision);
+      if (isChange && event.revision < writeEnd) held = event;
+      else if (isChange) yield event;
 
       // The first `progress` completes the initial keys.
-      if (name === 'progress' && position.needsInitial) {
-        const event = { revision: data.revision, changes: [...present.values()], isInitial: true };
-        position.needsInitial = false;
+      if (!isChange && position.initial) {
+        position.initial = false;
+        yield { revision: event.revision, changes: [...present.values()], isInitial: true };
         present.clear();
-        yield event;
       }
     }
   }
-}
-
-/** @type {(data: Json) => Update} */
-function updateOf(data) {
-  const event = { revision: data.revision, changes: changesOf(data) };
-  if (!data.emptied) return event;
-  const rangeOf = (/** @type {Json} */ json) => ({
-    start: toBytes(textOf(json, 'start')),
-    end: toBytes(textOf(json, 'end')),
-  });
-  return { ...event, emptied: data.emptied.map(rangeOf) };
 }
 
 /**
@@ -84,70 +67,35 @@ function collect(present, changes) {
 }
 
 /**
- * The events of one watch stream. They just end if the stream breaks, or if no node can serve it now.
+ * The events of one call. They just end if that fails, or if no node can serve it now. If the cause is final, the
+ * watch's next call is refused with it.
  * @param {Transport} transport
- * @param {string} path
- * @param {Position} position
- * @param {AbortSignal} [signal]
- * @returns {AsyncGenerator<[string, Json], void, void>}
+ * @param {Request} request
  */
-async function* events(transport, path, position, signal) {
-  const after = position.after === undefined ? '' : `&after=${escape(String(position.after))}`;
-  let reply;
-  try {
-    const initial = position.needsInitial ? '&initial' : '';
-    reply = await transport.openStream(path + after + initial, position.wantsEmptied, signal);
-  } catch (error) {
-    if (error instanceof UnavailableError && !signal?.aborted) return;
-    throw error;
-  }
-  /** @type {IncomingMessage} */
-  const stream = reply.result;
-  transport.streams.add(reply.node, stream);
-  const detach = onAbort(signal, () => stream.destroy());
-  let name = '';
-  let cause = 'the node has closed the watch';
-  try {
-    for await (const line of linesOf(stream, () => transport.streams.onHeard(reply.node))) {
-      signal?.throwIfAborted();
-      if (line.startsWith('event:')) name = line.slice(6).trim();
-      if (!line.startsWith('data:')) continue;
-      const data = JSON.parse(line.slice(5));
-      if (name === 'end') throw new Error(data.message);
-      yield [name, data];
-    }
-  } catch (error) {
-    cause = String(error);
-  } finally {
-    detach();
-    transport.streams.remove(reply.node, stream);
-    stream.destroy();
-  }
-  signal?.throwIfAborted();
-  transport.leave(reply.node, new UnavailableError('watch_ended', `${transport.urls[reply.node].host}: ${cause}`));
-  await pause(200, signal);
-}
+async function* events(transport, request) {
+  const { signal } = request;
+  const reply = await transport.send({ ...request, lane: LANE.watches, waits: true }).catch((error) => {
+    if (!(error instanceof UnavailableError) || signal?.aborted) throw error;
+  });
+  if (!reply) return;
 
-/**
- * The complete lines of a stream, which fails if it stays silent. The time that the caller takes does not count.
- * @param {IncomingMessage} stream
- * @param {() => void} onData
- * @returns {AsyncGenerator<string, void, void>}
- */
-async function* linesOf(stream, onData) {
-  const arm = () => setTimeout(() => stream.destroy(new Error('timed out')), SILENCE_MS_MAX);
-  let [timer, rest] = [arm(), ''];
+  const { call } = reply;
+  const channel = /** @type {Channel} */ (call.channel);
+  /** @type {{ body: Buffer } | SynodError} */
+  let next = reply;
   try {
-    for await (const chunk of stream.setEncoding('utf8')) {
-      clearTimeout(timer);
-      onData();
-      const lines = chunk.split('\n');
-      lines[0] = rest + lines[0];
-      rest = lines.pop();
-      yield* lines;
-      timer = arm();
+    for (; !(next instanceof SynodError); next = channel.interpret(await call.next())) {
+      for (const fields = new Cursor(next.body); fields.offset < next.body.length; ) {
+        signal?.throwIfAborted();
+        yield readEvent(fields);
+      }
     }
   } finally {
-    clearTimeout(timer);
+    channel.cancel(call, ENDED);
   }
+
+  signal?.throwIfAborted();
+  if (next === BEHIND) return;
+  transport.leave(call, next, new UnavailableError('watch_ended', next.message));
+  await wait(RESUME_PAUSE_MS, signal);
 }

@@ -11,7 +11,18 @@ const isReasonOf = (signal, promise) => promise.then(Boolean, (error) => error =
 const failure = (error) => ({ error: KINDS[error.name], code: error.code });
 let kept;
 const many = [];
-const seen = [];
+let seen = 0;
+const resumed = Promise.withResolvers();
+
+async function get(key, options) {
+  const entry = await client.get(key, options);
+  return entry && [hexed(entry.value), entry.version, entry.ttlMs !== undefined];
+}
+
+async function seat(asking) {
+  kept = await asking;
+  return kept && [kept.token, kept.seat];
+}
 
 async function list(prefix, options) {
   const keys = [];
@@ -28,9 +39,9 @@ async function getMany(count, get) {
   return many.length;
 }
 
-async function noteEvents(events) {
+async function noteEvents(events, stall) {
   try {
-    for await (const event of events) seen.push(event);
+    for (; !(await events.next()).done; await stall) seen++;
   } catch (error) {
     if (!(error instanceof synod.CompactedError)) throw error;
   }
@@ -45,11 +56,12 @@ async function release(lease) {
 }
 
 const ops = {
-  get: (key) => ops.get_at(key),
-  async get_at(key, _, at) {
-    const entry = await client.get(key, { at });
-    return entry && [hexed(entry.value), entry.version, entry.ttlMs !== undefined];
-  },
+  get: (key) => get(key),
+  get_at: (key, _, at) => get(key, { at }),
+  get_stale: (key) => get(key, { stale: true }),
+  get_size: async (key) => (await client.get(key)).value.length,
+  put_size: (key, _, size) => client.put(key, 'x'.repeat(size)),
+  why: (key) => client.get(key).catch(({ message }) => message),
   gets(keys) {
     const names = keys.toString('latin1').split(' ');
     return Promise.all(names.map((name) => ops.get(Buffer.from(name, 'latin1')).catch(failure)));
@@ -77,6 +89,8 @@ const ops = {
   delete_prefix: (prefix) => client.deletePrefix(prefix),
   count_keys: (prefix, _, at) => client.count(prefix, { at: at || undefined }),
   list_limit: (prefix, _, limit) => list(prefix, { limit }),
+  list_stale: (prefix, _, limit) => list(prefix, { limit, stale: true }),
+  list_names: (prefix) => Array.fromAsync(client.list(prefix, { keysOnly: true }), (it) => [it.key, it.value].map(hexed)),
   list_at: (prefix, _, at) => list(prefix, { at }),
   async burst(key, _, length) {
     const results = await Promise.allSettled(Array.from({ length }, () => client.incr(key)));
@@ -125,7 +139,19 @@ const ops = {
   watch_many(key, after, count) {
     for (let opened = 0; opened < count; opened++) noteEvents(client.watch(key, { after: Number(after) }));
   },
-  seen: () => seen.length,
+  stalled_watch(key, _, after) {
+    noteEvents(client.watch(key, { prefix: true, after }), resumed.promise);
+  },
+  resume: () => resumed.resolve(),
+  wait_many(key, count, ttlMs) {
+    for (let begun = 0; begun < Number(count); begun++) client.withLock(String(key), { ttlMs }, () => seen++);
+  },
+  seen: () => seen,
+  async follow_stale(prefix) {
+    for await (const { revision, values, isStale = false } of client.follow(prefix, { stale: true })) {
+      say([revision, hexedPairs(values), isStale]);
+    }
+  },
   follow: (prefix) => ops.slow_follow(prefix),
   async slow_follow(prefix, _, ms) {
     for await (const { revision, values } of client.follow(prefix)) {
@@ -150,6 +176,8 @@ const ops = {
     kept = await client.tryLock(String(key), { ttlMs, holder: String(value) });
     return kept?.token;
   },
+  seat: (key, holders, ttlMs) => seat(client.lock(String(key), { ttlMs, holders: Number(holders) })),
+  try_seat: (key, holders, ttlMs) => seat(client.tryLock(String(key), { ttlMs, holders: Number(holders) })),
   lock_many: (key, count, ttlMs) => getMany(count, (number) => client.lock(`${key}/${number}`, { ttlMs })),
   lease_many: (key, count, ttlMs) => getMany(count, (number) => client.lease({ prefix: `${key}/${number}/`, ttlMs })),
   lost: () => [...many.keys()].filter((number) => !many[number].held),

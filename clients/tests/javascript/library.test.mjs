@@ -1,34 +1,27 @@
 // What is special to the JavaScript library, against scripted nodes.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { getEventListeners, once } from 'node:events';
+import { getEventListeners } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
-import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { EVENT } from '../../javascript/src/frames.js';
 import { Client, LockLostError } from '../../javascript/src/index.js';
+import { CLUSTER, done, entry, event, node } from './scripted.mjs';
 
-const PATIENT = { timeoutMs: 55_000, attemptTimeoutMs: 55_000 };
-const SUCCESS = { held: true, answers: [{ answer: 'done' }], id: 'lease', value: 'blue', revision: 1 };
+const PATIENT = { timeoutMs: 55_000, attemptTimeoutMs: 55_000, clusterId: CLUSTER };
+const LIBRARY = new URL('../../javascript/src/index.js', import.meta.url);
 const times = (length, make) => Array.from({ length }, (_, index) => make(index));
 
-/** Returns the URL of a node that sends what `answer` returns, and stays silent if that is nothing. */
-async function node(t, answer = () => SUCCESS) {
-  const server = createServer(async (request, response) => {
-    const body = await answer(request.resume(), response);
-    if (body) response.end(JSON.stringify(body));
-  });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${server.address().port}`;
+async function outputOf(program) {
+  return (await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program])).stdout;
 }
 
 test('an aborted call leaves a silent node', async (t) => {
   const stop = new AbortController();
-  const client = new Client([await node(t, () => stop.abort()), await node(t)], PATIENT);
+  const client = new Client([await node(t, () => sleep(300).then(() => stop.abort())), await node(t)], PATIENT);
   await assert.rejects(client.get('a', { signal: stop.signal }), { name: 'AbortError' });
   assert.equal((await client.get('a')).value, 'blue');
 });
@@ -46,8 +39,8 @@ test('a deadline that passes as an attempt begins makes no timer negative', asyn
 test('an aborted call keeps a healthy node', async (t) => {
   t.mock.method(performance, 'now', () => 0);
   const stop = new AbortController();
-  const healthy = await node(t, ({ url }) => (url === '/v1/keys/b' ? stop.abort() : SUCCESS));
-  const client = new Client([healthy, await node(t, () => ({ value: 'strayed' }))], PATIENT);
+  const healthy = await node(t, (call) => (call.subject === 'b' ? stop.abort() : done(call)));
+  const client = new Client([healthy, await node(t, () => entry('strayed'))], PATIENT);
   await client.get('a');
   await assert.rejects(client.get('b', stop), { name: 'AbortError' });
   assert.equal((await client.get('a')).value, 'blue');
@@ -64,22 +57,24 @@ test('an aborted get spares the others', async (t) => {
 
 test('a later get joins no request under way', { timeout: 30_000 }, async (t) => {
   const stop = new AbortController();
-  let closed;
-  const url = await node(t, ({ method, socket }) => {
-    if (method === 'GET') return SUCCESS;
-    closed = once(socket, 'close');
-  });
-  const client = new Client(url, PATIENT);
+  let isUnderWay = false;
+  const url = await node(t, (call) => (call.method === 'GET' ? done(call) : void (isUnderWay = true)));
+  const client = new Client(url, { ...PATIENT, callsMax: 2 });
   const earlier = Promise.allSettled(times(2, () => client.get('a', stop)));
-  while (!closed) await sleep(1);
+  while (!isUnderWay) await sleep(1);
   assert.equal((await client.get('a')).value, 'blue');
+
+  // The shared request ends with its gets, and gives back its turn.
+  const unanswered = new AbortController();
+  t.after(() => unanswered.abort());
+  client.incr('a', 1, unanswered).catch(() => {});
   stop.abort();
-  await Promise.all([earlier, closed]);
+  await Promise.all([earlier, client.get('a')]);
 });
 
 test('turns have limits', async (t) => {
   const stop = new AbortController();
-  const url = await node(t, ({ method }) => method === 'POST' && SUCCESS);
+  const url = await node(t, (call) => call.method !== 'GET' && done(call));
   const client = new Client(url, { ...PATIENT, callsMax: 1, turnTimeoutMs: 20 });
   const first = client.count('a', stop);
   const calls = [client.incr('a'), client.get('a'), client.get('b')];
@@ -90,49 +85,68 @@ test('turns have limits', async (t) => {
   assert.throws(() => new Client(url, { callsMax: 0 }), RangeError);
 });
 
-test('parked lock waiters leave a busy client with few connections', { timeout: 60_000 }, async (t) => {
-  const stop = new AbortController();
-  const sockets = new Set();
-  const joined = new Set();
-  let leases = 0;
-  let revoked = 0;
-  const server = createServer(async (request, response) => {
-    if (request.method === 'GET') return stop.abort();
-    const body = await json(request);
-    sockets.add(request.socket);
-    if (request.url === '/v1/txn' && (revoked += body.then.length) === 100) server.emit('empty');
-    if (request.url === '/v1/locks/a' && joined.add(body.lease).size === 100) server.emit('full');
-    if (!body.wait_ms) response.end(JSON.stringify({ held: false, id: String(leases++) }));
+test('waiters that give up leave the queue of a busy client', { timeout: 30_000 }, async (t) => {
+  const calls = { '/v1/locks/': 0, '/v1/leases/': 0 };
+  const url = await node(t, (call) => {
+    calls[call.path]++;
+    return call.path.startsWith('/v1/leases') && done(call);
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => server.close().closeAllConnections());
-  const client = new Client(`http://127.0.0.1:${server.address().port}`, { ...PATIENT, callsMax: 4 });
+  const client = new Client(url, { ...PATIENT, callsMax: 4 });
+  const [stop, busy] = times(2, () => new AbortController());
   const options = { ttlMs: 600_000, signal: stop.signal };
   const waiters = times(100, () => assert.rejects(client.lock('a', options), { name: 'AbortError' }));
-  await once(server, 'full');
-  const busy = new AbortController();
+  while (calls['/v1/locks/'] < 100) await sleep(1);
+
   t.after(() => busy.abort());
-  times(4, () => client.count('unanswered', { signal: busy.signal }).catch(() => {}));
-  await Promise.all([...waiters, once(server, 'empty')]);
-  assert.ok(sockets.size < 60, `${sockets.size} connections`);
+  times(4, () => client.count('unanswered', busy).catch(() => {}));
+  stop.abort();
+  await Promise.all(waiters);
+  while (calls['/v1/leases/'] < 100) await sleep(1);
 });
 
 test('fake timers at the import stop no get', { timeout: 60_000 }, async (t) => {
   const program = `
     import { mock } from 'node:test';
     mock.timers.enable();
-    const { Client } = await import('${new URL('../../javascript/src/index.js', import.meta.url)}');
-    console.log((await new Client('${await node(t)}').get('a')).value);`;
-  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program]);
-  assert.match(stdout, /blue/);
+    const { Client } = await import('${LIBRARY}');
+    console.log((await new Client(['${await node(t)}', '${await node(t)}']).get('a')).value);`;
+  assert.match(await outputOf(program), /blue/);
+});
+
+test('idle channels and released locks let the process end', { timeout: 30_000 }, async (t) => {
+  const program = `
+    const client = new (await import('${LIBRARY}')).Client('${await node(t)}');
+    await client.withLock('a', { ttlMs: 3_600_000 }, () => new Promise((resolve) => setTimeout(resolve, 400)));
+    console.log((await client.get('a')).value);`;
+  assert.match(await outputOf(program), /blue/);
+});
+
+test('a blocked event loop is no silent node', async (t) => {
+  const url = await node(t, (call) => sleep(50, done(call)));
+  const program = `
+    const client = new (await import('${LIBRARY}')).Client('${url}', { attemptTimeoutMs: 1000, onRetry: console.log });
+    await client.put('a', '');
+    setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500));
+    await client.put('a', '');`;
+  assert.equal(await outputOf(program), '');
+});
+
+test('a caller may reuse its buffer during a put', async (t) => {
+  let sent;
+  const client = new Client(await node(t, (call) => done((sent = call))), PATIENT);
+  const value = Buffer.from('blue');
+  await Promise.all([client.put('a', value), value.fill(0)]);
+  assert.equal(sent.body, 'blue');
+});
+
+test('a damaged frame ends its channel', async (t) => {
+  const damaged = Buffer.from('0000000c' + '00'.repeat(16), 'hex');
+  const client = new Client(await node(t, (_, socket) => void socket.write(damaged)), { timeoutMs: 1000 });
+  await assert.rejects(client.get('a'), { name: 'UnavailableError', message: /checksum/ });
 });
 
 test('a secret file is found after chdir', async (t) => {
-  const url = await node(t, ({ headers }, response) => {
-    if (headers.authorization === 'Bearer new') return SUCCESS;
-    response.statusCode = 401;
-    return { error: 'unauthorized', outcome: 'not_done' };
-  });
+  const url = await node(t, done, 'new');
   const home = process.cwd();
   const folder = mkdtempSync(`${tmpdir()}/synod-`);
   t.after(() => rmSync(folder, { recursive: true }));
@@ -146,19 +160,10 @@ test('a secret file is found after chdir', async (t) => {
   assert.equal((await client.get('a')).value, 'blue');
 });
 
-test('one dead connection discards the idle ones', async (t) => {
-  const used = new Set();
-  let retries = 0;
-  const url = await node(t, ({ socket }) => (used.has(socket) ? void socket.destroy() : used.add(socket) && SUCCESS));
-  const client = new Client(url, { ...PATIENT, onRetry: () => retries++ });
-  await Promise.all(times(5, () => client.put('a', '')));
-  await client.get('a');
-  assert.equal(retries, 1);
-});
-
 test('a lock wait ends in an outage', async (t) => {
   const stop = new AbortController();
-  const client = new Client(await node(t, ({ url }) => (url === '/v1/leases' ? SUCCESS : stop.abort())), PATIENT);
+  const url = await node(t, (call) => (call.path === '/v1/leases' ? done(call) : stop.abort()));
+  const client = new Client(url, PATIENT);
   const began = performance.now();
   await assert.rejects(client.lock('a', { ttlMs: 3_600_000, signal: stop.signal }), { name: 'AbortError' });
   assert.ok(performance.now() - began < PATIENT.timeoutMs);
@@ -168,12 +173,12 @@ test('a renewal passes a burst', async (t) => {
   let gets = 0;
   let onRenewal;
   const renewed = new Promise((resolve) => (onRenewal = resolve));
-  const url = await node(t, async ({ method }) => {
-    if (method === 'GET') {
+  const url = await node(t, async (call) => {
+    if (call.method === 'GET') {
       gets++;
       await renewed;
     } else if (gets === 64) onRenewal();
-    return SUCCESS;
+    return done(call);
   });
   const client = new Client(url, PATIENT);
   const lease = await client.lease({ ttlMs: 4000 });
@@ -182,7 +187,7 @@ test('a renewal passes a burst', async (t) => {
 });
 
 test('calls share one listener on a signal', async (t) => {
-  const client = new Client(await node(t, ({ url }) => ['/v1/keys/b', '/v1/txn'].includes(url) && SUCCESS), PATIENT);
+  const client = new Client(await node(t, (it) => (it.subject === 'b' || it.path === '/v1/txn') && done(it)), PATIENT);
   const stop = new AbortController();
   const options = { signal: stop.signal };
   await client.get('b', options);
@@ -196,9 +201,8 @@ test('calls share one listener on a signal', async (t) => {
 });
 
 /** A watch whose changes 1 to 300 arrive together. */
-function backlog(_, response) {
-  const event = (revision) => `event: ${revision ? 'change' : 'progress'}\ndata: {"revision":${revision}}\n\n`;
-  response.write(times(301, event).join(''));
+function backlog() {
+  return Buffer.concat(times(301, (revision) => event(revision ? EVENT.change : EVENT.progress, revision)));
 }
 
 test('follow frees the event loop between copies', async (t) => {
@@ -222,7 +226,7 @@ test('follow skips copies for a consumer that blocks', async (t) => {
 });
 
 test('a lost lock replaces only an error that the loss has caused', async (t) => {
-  const client = new Client(await node(t, ({ url }) => ({ ...SUCCESS, held: url !== '/v1/txn' })));
+  const client = new Client(await node(t, (call) => (call.path.startsWith('/v1/holds/') ? { held: false } : done(call))));
   const run = (work) => client.withLock('a', { ttlMs: 3000 }, work);
   await assert.rejects(run(({ signal }) => sleep(60_000, undefined, { signal })), LockLostError);
   await assert.rejects(run(() => Promise.reject(new RangeError())), RangeError);
@@ -230,7 +234,7 @@ test('a lost lock replaces only an error that the loss has caused', async (t) =>
 
 test('a sum beyond 2 ** 53 is not rounded', async (t) => {
   let number = Number.MAX_SAFE_INTEGER;
-  const client = new Client(await node(t, () => ({ ...SUCCESS, answers: [{ answer: 'number', number }] })));
+  const client = new Client(await node(t, () => ({ held: true, answers: [{ answer: 'number', number }] })));
   assert.equal(await client.incr('a'), number);
 
   for (number of [2 ** 53, -(2 ** 53)]) {
@@ -273,11 +277,11 @@ test('what is no misspelled option is ignored', async (t) => {
 
 test('an entry stands only for its version', async (t) => {
   let sent;
-  const client = new Client(await node(t, async (request) => (sent = await json(request)) && SUCCESS), PATIENT);
+  const client = new Client(await node(t, (call) => done((sent = call))), PATIENT);
   await client.compareAndSet('a', 'new', { key: 'a', value: 'old', version: 7, ttlMs: 5, revision: 9 });
-  assert.deepEqual(sent, { if: [{ key: 'a', version: 7 }], then: [{ op: 'put', key: 'a', value: 'new' }] });
+  assert.deepEqual(sent, { method: 'PUT', path: '/v1/keys/?if_version=7', subject: 'a', body: 'new' });
   await client.compareAndSet('a', 'new', { key: 'a', value: 'old', version: 7, ttlMs: 5, revision: 9, lease: 'mine' });
-  assert.deepEqual(sent.then, [{ op: 'put', key: 'a', value: 'new', lease: 'mine' }]);
+  assert.equal(sent.path, '/v1/keys/?lease=mine&if_version=7');
 });
 
 test('harmless mistakes get one warning', async (t) => {
@@ -305,7 +309,7 @@ test('harmless mistakes get one warning', async (t) => {
 
 test('wrong arguments are refused before a request', async (t) => {
   let requests = 0;
-  const url = await node(t, () => ++requests && SUCCESS);
+  const url = await node(t, (call) => ++requests && done(call));
   const client = new Client(url);
   for (const [message, call] of [
     [/urls must be/, () => new Client(7501)],
@@ -316,6 +320,8 @@ test('wrong arguments are refused before a request', async (t) => {
     [/unknown option 'ttl'/, () => client.compareAndSet('a', 'b', { version: 0, ttl: 5 })],
     [/version must be/, () => client.compareAndSet('a', 'b', {})],
     [/version must be/, () => client.compareAndSet('a', 'b', 0)],
+    [/not object/, () => client.put('a', 'b', { lease: null })],
+    [/not undefined/, () => client.get()],
     [/not undefined/, () => client.deletePrefix()],
     [/ttlMs must be/, () => client.expire('a')],
     [/not Array/, () => client.txn([])],

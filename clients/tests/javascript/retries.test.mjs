@@ -14,9 +14,10 @@ const KINDS = {
 };
 
 function resultOf(kind, code, end, silenceMs = 0) {
-  if (kind === 'fetched') return { hasTicket: code === 'ticket' };
   const error = new KINDS[kind](code, '');
-  return { error, isLate: end === 'late', isCancelled: end === 'cancelled', silenceMs: Number(silenceMs) };
+  const isLate = end === 'late';
+  const isClosing = isLate || end === 'closing';
+  return { error, isLate, isClosing, isCancelled: end === 'cancelled', silenceMs: Number(silenceMs) };
 }
 
 function described({ state, leaves, pauseMs, isFinal }) {
@@ -24,16 +25,14 @@ function described({ state, leaves, pauseMs, isFinal }) {
     leaves && 'leave',
     pauseMs && `pause ${pauseMs}`,
     patience(state) > 1 && `patience ${patience(state)}`,
-    isFinal ? 'stop' : `${state.form} to ${state.node}`,
+    isFinal ? 'stop' : `${state.settles ? 'settle' : 'send'} to ${state.node}`,
   ];
   return parts.filter(Boolean).join(', ');
 }
 
 for (const row of cases) {
   test(row.name, () => {
-    const [form, call] = row.call.split(' ');
-    const isWrite = call === 'write';
-    let state = firstState({ nodes: row.nodes, node: 0, isWrite, form, mayFetch: isWrite });
+    let state = firstState(row.nodes, 0, row.call === 'write');
     for (const [result, expected] of row.steps) {
       const step = nextStep(state, resultOf(...result.split(' ')));
       assert.equal(described(step), expected);
