@@ -29,7 +29,8 @@ export async function claim(renewals, name, { ttlMs = 10_000, holder = hostname(
   do {
     try {
       const { answer, sent } = await ask(renewals, request, ttlMs);
-      if (answer.held) return new Lock(renewals, { ...granted, hold: answer.hold, sent, strict: strict ?? true }, answer);
+      const held = { ...granted, hold: answer.hold, sent, strict: strict ?? true };
+      if (answer.held) return new Lock(renewals, held, answer);
     } catch (error) {
       if (waits && error instanceof UnavailableError && !signal?.aborted) continue;
       await withdraw(renewals, granted.id);
