@@ -33,11 +33,7 @@ BUGS = {
     ("Counter", "ran twice"): {  # a new name for each retry
         "python": ("src/synod/_transport.py", "if writer and not state.may_have_run:", "if writer:"),
         "go": ("transport.go", "case state.mayHaveRun:", "case false:"),
-        "javascript": (
-            "src/transport.js",
-            "this.#attempt(node, message,",
-            "this.#attempt(node, { ...message, key: randomUUID(), ticket: undefined },",
-        ),
+        "javascript": ("src/transport.js", "if (name && !state.mayHaveRun)", "if (name)"),
     },
     ("Counter", "ran although it was not done"): {  # a lost reply is forgotten
         "python": ("src/synod/_retry.py", "may_have_run=state.is_write", "may_have_run=False"),
@@ -47,7 +43,7 @@ BUGS = {
     ("Watcher", "gap or duplicate"): {  # a watch resumes where it began
         "python": ("src/synod/_watch.py", "self._after = revision", ""),
         "go": ("watch.go", "w.moveTo(event.Revision)", ""),
-        "javascript": ("src/watch.js", "position.after = data.revision ?? position.after;", ""),
+        "javascript": ("src/watch.js", "position.after = event.revision;", ""),
     },
     ("Follower", "differs from the store"): {  # a reload keeps the old keys
         "python": ("src/synod/_watch.py", "self._values.clear()", "pass"),
@@ -57,7 +53,7 @@ BUGS = {
     ("CutOffHolder", "overlap"): {  # the signal comes after the lock has expired
         "python": ("src/synod/_lease.py", "LOST_AFTER = 0.7", "LOST_AFTER = 100"),
         "go": ("lease.go", "lostAfter  = 70", "lostAfter = 10000"),
-        "javascript": ("src/lease.js", "const LOST_AFTER = 0.7", "const LOST_AFTER = 100"),
+        "javascript": ("src/renewals.js", "const LOST_AFTER = 0.7", "const LOST_AFTER = 100"),
     },
 }
 
