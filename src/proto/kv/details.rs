@@ -218,6 +218,11 @@ impl Entry {
         let details = Details::take(&mut value)?;
         Some((details, Entry { key: self.key.clone(), value: Versioned { value, ..self.value }, ttl_ms: self.ttl_ms }))
     }
+
+    /// As [`Entry::split_details`], but leaves the rest in this entry, which is cheaper than a second one.
+    pub fn take_details(&mut self) -> Option<Details> {
+        Details::take(&mut self.value.value)
+    }
 }
 
 impl KeyChange {

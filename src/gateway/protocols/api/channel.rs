@@ -252,7 +252,7 @@ impl ChannelSession {
             && let Err(Outcome::NotDone { code, detail, .. }) = node.machine.clients().check_long_request(bytes)
         {
             let Some(id) = channel::peek_call(&buffers.input) else {
-                // Reserve no memory until the header shows which call to refuse. Any other frame runs into its deadline.
+                // Reserve no memory until the header shows which call to refuse.
                 if buffers.input.len() >= frame::HEADER_BYTES {
                     return Step::Refuse(ErrorCode::NotAllowed, format!("a frame of {bytes} bytes is not a call"));
                 }

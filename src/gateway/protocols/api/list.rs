@@ -287,7 +287,7 @@ impl Call for LeanList {
         drop_extra_key(&mut page, &self.range);
         if self.range.content == RangeContent::Details {
             for entry in &mut page.entries {
-                (_, *entry) = entry.split_details().ok_or_else(ApiError::unexpected)?;
+                entry.take_details().ok_or_else(ApiError::unexpected)?;
             }
         }
         Ok(CallStep::Respond(Response::raw(lean::page(done.revision, &page, self.range.content).into())))

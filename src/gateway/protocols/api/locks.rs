@@ -26,6 +26,8 @@ const HOLDER_BYTES_MAX: usize = 4096;
 /// The maximum wait of one HTTP request. It is bounded because the node renews the lease meanwhile, even if the client has
 /// died. A channel notices that by the client's silence.
 const WAIT_MS_MAX: u64 = 60_000;
+/// Waiters renew their places at multiples of this time, so that many share one batch of the log.
+const RENEWAL_TICK: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -292,15 +294,11 @@ impl Acquire {
                 CallStep::txn(Txn::of(Action::keep_alive(self.wanted.lease.clone())))
             }
             Step::Run(op) => CallStep::Ask(op),
-            Step::Wait { after, until } => CallStep::AwaitChange {
-                range: claim.watched_range(),
-                after: after.unwrap_or(self.revision),
-                until: if has_place {
-                    until.min(self.until)
-                } else {
-                    until.min(self.until).min(self.renew_at)
-                },
-            },
+            Step::Wait { after, until } => {
+                let looks_at = if has_place { tick_before(until, now) } else { until.min(self.renew_at) };
+                let after = after.unwrap_or(self.revision);
+                CallStep::AwaitChange { range: claim.watched_range(), after, until: looks_at.min(self.until) }
+            }
         })
     }
 
@@ -321,4 +319,10 @@ impl Acquire {
             object.value("revision", &self.revision);
         }))
     }
+}
+
+/// The last tick up to `due`, unless that has passed.
+fn tick_before(due: Time, now: Time) -> Time {
+    let tick = Time(due.0 - due.0 % RENEWAL_TICK.as_nanos() as u64);
+    if tick > now { tick } else { due }
 }

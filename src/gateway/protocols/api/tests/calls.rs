@@ -137,6 +137,32 @@ fn a_wait_renews_its_lease_and_ends_with_its_time_its_node_its_lease_or_its_clie
 }
 
 #[test]
+fn waiters_renew_at_shared_ticks() {
+    let mut node = Node::new(None);
+    assert!(node.call("ann", &lock(1, 0)).contains(HELD));
+    node.bench.pass(Duration::from_millis(100));
+    let id = node.send("ann", &lock(2, 5_000));
+    assert!(node.serve(id).is_empty());
+
+    node.bench.pass(Duration::from_millis(2_800));
+    assert_eq!(node.step(), 0);
+    node.bench.pass(Duration::from_millis(100));
+    assert!(node.step() > 0);
+}
+
+#[test]
+fn waiter_outside_the_queue_renews_its_lease() {
+    let mut node = Node::new(Some("own no-secret write=lock/\n"));
+    assert!(node.call("own", &lock(1, 0)).contains(HELD));
+    let id = node.send("own", &lock(2, 60_000));
+    assert!(node.serve(id).is_empty());
+
+    node.bench.pass(Duration::from_secs(3));
+    let renewal = RequestOp::Write(Op::Txn(Box::new(Txn::of(Action::keep_alive("lock/a/2")))));
+    assert!(node.bench.requests().iter().any(|(_, op)| *op == renewal));
+}
+
+#[test]
 fn locks_and_ranges_need_the_rights_of_their_commands() {
     let users = "all no-secret write\nown no-secret write=lock/\nsome no-secret read write=app/a\nnone no-secret\n";
     let mut node = Node::new(Some(users));
