@@ -23,7 +23,7 @@
 //!
 //! Peers are always read, because their frames free memory. Each has its own limits, and their bytes count, too.
 
-use crate::limits::{CHANNEL_CALL_BYTES, READ_BUDGET_BYTES, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
+use crate::limits::{READ_BUDGET_BYTES, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES, SMALL_READ_BYTES};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use synod_client::tls::SESSION_BYTES;
@@ -83,8 +83,8 @@ pub struct Budget {
     pub(crate) stale_backlog_bytes: usize,
     /// When a large reply last did not fit. `None`: never.
     pub(crate) refused_at: Option<Time>,
-    /// The number of watches and waits on all channels.
-    pub(crate) lasting_calls: usize,
+    /// The memory of the watches and waits on all channels.
+    pub(crate) lasting_bytes: usize,
     /// Clients that are read again when the sum is below the limit.
     stalled: BTreeSet<u64>,
     /// Clients with an unfinished request. They are read again when the sum is far enough below the limit, or one at a
@@ -134,10 +134,15 @@ impl Budget {
         self.held.tls + SESSION_BYTES <= self.bytes_max / 4 * 3
     }
 
-    /// Whether a channel may open another watch or wait. Their memory is not freed by itself, so it must stay well below the
-    /// half at which watches get no more changes.
-    pub(crate) fn has_room_for_lasting_call(&self) -> bool {
-        self.lasting_calls * CHANNEL_CALL_BYTES < self.bytes_max / 4
+    /// Whether the waits of channels fit. Their memory is not freed by itself, so it must stay well below the half at which
+    /// watches get no more changes.
+    pub(crate) fn has_room_for_wait(&self) -> bool {
+        self.lasting_bytes <= self.bytes_max / 4
+    }
+
+    /// Whether a channel may open another watch. Watches leave a part of that memory to the waits for locks.
+    pub(crate) fn has_room_for_watch(&self) -> bool {
+        self.lasting_bytes < self.bytes_max / 16 * 3
     }
 
     /// Unsent bytes, including replies that are not encoded yet.

@@ -206,6 +206,11 @@ impl LocalClient {
         self.latest_end = Some(latest_end);
     }
 
+    /// Frees no reply to the last write, because that has gone out under its sender's name.
+    pub(crate) fn keep_reply(&mut self) {
+        self.kept.retain();
+    }
+
     /// Makes no further attempt of the current write. If an earlier one is in doubt, the write is settled.
     pub fn stop_attempts(&mut self) {
         self.attempts_until = Time::ZERO;

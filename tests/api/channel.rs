@@ -133,6 +133,11 @@ fn keys_and_pages_travel_as_bytes() {
         (call("GET /v1/keys/", "k", "body"), "400 bad_request"),
         (call("GET /v1/watch?key=k&prev", "", ""), "400 bad_request"),
         (call("GET /v2", "", ""), "404 no_route"),
+        (call("POST /v1/txn?valid_ms=1", "", "{}"), "400 bad_request"),
+        (
+            Call { name: channel.name(1, 1), settles: true, ..claim(&json!({ "id": "lock/job/1" }), 1, 0) },
+            "400 bad_request",
+        ),
         (Call { settles: true, ..call("PUT /v1/keys/", "k", "") }, "400 bad_request"),
         (Call { name: channel.name(1, 0), ..call("PUT /v1/keys/", "k", "") }, "400 bad_request"),
     ] {
@@ -278,6 +283,34 @@ fn seats_are_waited_for_guarded_and_renewed_together() {
     assert_eq!(count(channel, "lock/"), 2);
     assert_eq!(channel.run(&on_hold("DELETE /v1/holds/", &third)).json()["held"], true);
     assert_eq!(count(channel, "lock"), 0, "the last holder removes the gate");
+}
+
+#[test]
+fn full_request_of_seats_is_renewed() {
+    let cluster = start_cluster(1, &[]);
+    let channel = &mut main_port(&cluster, 1);
+    let [kept, broken] = [(); 2].map(|()| {
+        let lease = grant(channel, 600_000);
+        channel.run(&claim(&lease, 2, 0)).json()
+    });
+    channel.run(&call("DELETE /v1/keys/", "lock/job,seat=2", "")).ok();
+
+    let mut all = vec![&kept; 500];
+    all[3] = &broken;
+    all[499] = &broken;
+    assert_eq!(renew(channel, &all), json!([3, 499]));
+}
+
+#[test]
+fn claim_does_not_wait_for_its_own_seat() {
+    let cluster = start_cluster(1, &[]);
+    let channel = &mut main_port(&cluster, 1);
+    let lease = grant(channel, 600_000);
+    channel.run(&claim(&lease, 2, 0)).ok();
+    channel.run(&call("DELETE /v1/keys/", "lock/job", "")).ok();
+
+    assert_eq!(channel.run(&claim(&lease, 2, FOREVER_MS)).error(), "404 no_lease");
+    assert_eq!(count(channel, "lock"), 0);
 }
 
 #[test]

@@ -45,9 +45,9 @@ pub(super) trait Call: Debug + Send {
         Err(ApiError::of_code(code, String::new()))
     }
 
-    /// Whether the call may wait or watch, so that its client can cancel it.
-    fn may_last(&self) -> bool {
-        false
+    /// How the call may last, so that its client can cancel it. `None`: it ends by itself.
+    fn lasting(&self) -> Option<Lasting> {
+        None
     }
 
     /// Whether the call renews its client's lease while it waits.
@@ -64,6 +64,12 @@ pub(super) trait Call: Debug + Send {
     fn on_wake(&mut self, _change: Option<&KeyChange>, _now: Time) -> Result<CallStep, ApiError> {
         Err(ApiError::unexpected())
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lasting {
+    Watch,
+    Wait,
 }
 
 /// What a call may use when it begins.

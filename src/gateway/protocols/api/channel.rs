@@ -6,6 +6,7 @@
 //! `silent-client-keeps-no-place`: The node renews the lease of a client that waits for a lock. A frozen client would so
 //! get the lock, and block it. Therefore such waits end when the client has sent nothing for [`SILENCE_MAX`].
 
+use super::call::Lasting;
 use super::exchange::{Activity, Beginning, Exchange, ID_BITS};
 use super::idempotency::Idempotency;
 use super::outlet::{Caller, Outlet};
@@ -60,6 +61,7 @@ pub(super) struct ChannelSession {
     serial: u64,
     /// The places of the watches and waits, by their request ids.
     lasting: BTreeMap<u64, usize>,
+    lasting_bytes: usize,
     deadlines: BTreeSet<(Time, usize)>,
     /// How many calls have an operation under way, and how many of those read a page.
     working: usize,
@@ -80,8 +82,9 @@ pub(super) struct ChannelSession {
 #[derive(Debug)]
 struct OpenCall {
     exchange: Box<Exchange>,
-    /// The request id, if it is listed in `lasting`.
-    lasting_id: Option<u64>,
+    /// The request id and the memory of a call that is listed in `lasting`.
+    lasting: Option<(u64, usize)>,
+    has_waited: bool,
     /// What the channel's sums and lists have for this call.
     counted: Activity,
 }
@@ -199,7 +202,7 @@ impl ProtocolSession for ChannelSession {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
-        context.shared.budget.lasting_calls -= self.lasting.len();
+        context.shared.budget.lasting_bytes -= self.lasting_bytes;
         let open = self.calls.iter_mut().flatten().map(|call| &mut call.exchange);
         for exchange in open.chain(&mut self.spare) {
             exchange.close(context);
@@ -211,7 +214,7 @@ impl ProtocolSession for ChannelSession {
     }
 
     fn held_bytes(&self) -> usize {
-        self.lasting.len() * CHANNEL_CALL_BYTES
+        self.lasting_bytes
     }
 }
 
@@ -224,6 +227,7 @@ impl ChannelSession {
             trim_at: None,
             serial: 0,
             lasting: BTreeMap::new(),
+            lasting_bytes: 0,
             deadlines: BTreeSet::new(),
             working: 0,
             pages: 0,
@@ -279,6 +283,8 @@ impl ChannelSession {
         cluster: ClusterView,
         body: Bytes,
     ) -> Result<(), ApiError> {
+        // A call keeps up to three copies of an argument, such as the holder of a lock.
+        let bytes = CHANNEL_CALL_BYTES + 3 * body.len();
         let request = Call::decode(body).map_err(|error| ApiError::bad_request(format!("invalid CALL: {error}")))?;
         let call = routes::resolve_call(&request)?;
         let name = request.name.map(|name| {
@@ -298,10 +304,8 @@ impl ChannelSession {
         if self.open_calls() == CHANNEL_CALLS_MAX {
             return Err(ApiError::of_code(Code::Busy, format!("this channel has {CHANNEL_CALLS_MAX} open calls")));
         }
-        let lasting_id = call.may_last().then_some(caller.id);
-        if lasting_id.is_some() && !context.shared.budget.has_room_for_lasting_call() {
-            let detail = "the watches and waits of channels take a quarter of this node's --buffer-bytes";
-            return Err(ApiError::of_code(Code::Busy, detail.into()));
+        if call.lasting() == Some(Lasting::Watch) && !context.shared.budget.has_room_for_watch() {
+            return Err(no_room());
         }
 
         let outlet = Outlet::Channel(caller);
@@ -310,10 +314,12 @@ impl ChannelSession {
             self.calls.push(None);
             self.calls.len() - 1
         });
-        self.calls[place] = Some(OpenCall { exchange, lasting_id, counted: Activity::default() });
-        if let Some(id) = lasting_id {
-            self.lasting.insert(id, place);
-            context.shared.budget.lasting_calls += 1;
+        let lasting = call.lasting().map(|_| (caller.id, bytes));
+        self.calls[place] = Some(OpenCall { exchange, lasting, has_waited: false, counted: Activity::default() });
+        if lasting.is_some() {
+            self.lasting.insert(caller.id, place);
+            self.lasting_bytes += bytes;
+            context.shared.budget.lasting_bytes += bytes;
         }
 
         self.serial = (self.serial + 1) % (1 << SERIAL_BITS);
@@ -338,6 +344,14 @@ impl ChannelSession {
     /// Brings the sums and lists up to date with a call, and frees its place if it has ended.
     fn count(&mut self, context: &mut Context<'_>, place: usize) {
         let Some(call) = &mut self.calls[place] else { return };
+        // A call is refused only when it must wait, so that a free lock can always be taken.
+        if call.exchange.is_waiting() && !call.has_waited {
+            call.has_waited = true;
+            if !context.shared.budget.has_room_for_wait() {
+                call.exchange.fail(context, no_room());
+            }
+        }
+
         let after = call.exchange.activity();
         let before = std::mem::replace(&mut call.counted, after);
 
@@ -386,9 +400,10 @@ impl ChannelSession {
 
     fn free(&mut self, context: &mut Context<'_>, place: usize, mut ended: OpenCall) {
         self.free_places.push(place);
-        if let Some(id) = ended.lasting_id {
+        if let Some((id, bytes)) = ended.lasting {
             self.lasting.remove(&id);
-            context.shared.budget.lasting_calls -= 1;
+            self.lasting_bytes -= bytes;
+            context.shared.budget.lasting_bytes -= bytes;
         }
 
         if self.spare.len() == CLIENT_IN_FLIGHT_MAX {
@@ -446,6 +461,13 @@ impl ChannelSession {
             }
         }
     }
+}
+
+fn no_room() -> ApiError {
+    ApiError::of_code(
+        Code::Busy,
+        "the watches and waits of channels fill their share of this node's --buffer-bytes".into(),
+    )
 }
 
 fn place_of(request: u64) -> usize {

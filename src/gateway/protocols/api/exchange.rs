@@ -161,7 +161,11 @@ impl Exchange {
 
         let facts = &mut Facts { version: cluster.version, name, cluster, machine: node.machine, context };
         let progress = call.begin(body, facts);
-        // The call may have dropped the name, as a request for a lock does.
+        // The call may have dropped the name, as a request for a lock does. It must not run in place of a settle.
+        if facts.name.is_none() && name.and_then(Idempotency::settled).is_some() {
+            return self
+                .respond(context, ApiError::bad_request("this call is safe to repeat, and cannot be settled").into());
+        }
         let name = facts.name;
 
         self.local_client.set_cluster(cluster);
@@ -229,6 +233,8 @@ impl Exchange {
             Phase::Waiting(_) => Some(self.until),
             Phase::Running(_) | Phase::Abandoned => self.local_client.deadline(),
             Phase::Watching(stream) if stream.is_scanning() => self.local_client.deadline(),
+            // The first reply waits for the output of the channel's other watches, however long that takes.
+            Phase::Watching(_) if self.outlet.is_channel() => None,
             Phase::Watching(stream) => (!stream.has_begun()).then_some(self.until),
         }
     }
@@ -356,6 +362,9 @@ impl Exchange {
                     && running.is_write
                 {
                     name.apply(&mut request);
+                    if self.outlet.is_channel() {
+                        self.local_client.keep_reply();
+                    }
                 }
                 self.admit(context, id, request);
             }

@@ -6,7 +6,7 @@
 //! A seat must be renewed together with its gate (`gate-outlives-seats`), so renewing its lease alone is not enough.
 
 use super::arguments::Arguments;
-use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
+use super::call::{Call, CallStep, Facts, Lasting, WORK_TIME_MAX};
 use super::json::{self, Bounded};
 use super::locks::check_wait;
 use super::response::{ApiError, Response};
@@ -19,11 +19,14 @@ use std::time::Duration;
 use synod_client::lock::{HOLDERS_MAX, PREFIX, Seats, holders_in, seat_key};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Done, KeyChange, Range, Test, Txn, TxnAnswer};
 use synod_proto::wire::{Code, Served};
 
-/// The most holds in one request. Each takes up to two conditions and actions of a transaction.
+/// The most holds in one request.
 const RENEWALS_MAX: usize = 500;
+/// The most holds in one transaction. A seat takes two renewals and two gets.
+const BATCH_MAX: usize = ACTIONS_MAX / 4;
 /// The bytes of an encoded hold before its lease.
 const HEAD_BYTES: usize = 14;
 
@@ -164,7 +167,7 @@ struct RenewalsBody {
     holds: Bounded<String>,
 }
 
-/// Renews many holds with one transaction. If some are lost, it finds out which, and tries again with the others.
+/// Renews many holds with one or two transactions. If some are lost, it finds out which, and tries again with the others.
 #[derive(Debug, Default)]
 struct Renew {
     /// Whether the path names the only hold, whose loss is then an error.
@@ -200,7 +203,7 @@ pub(super) fn parse_renewals(body: &[u8]) -> Result<Vec<Hold>, ApiError> {
 
 impl Renew {
     fn batch_len(&self) -> usize {
-        if self.is_one_by_one { 1 } else { self.open.len() }
+        if self.is_one_by_one { 1 } else { self.open.len().min(BATCH_MAX) }
     }
 
     fn next(&mut self) -> Result<CallStep, ApiError> {
@@ -266,6 +269,7 @@ impl Call for Renew {
             self.lose_first();
         } else {
             let lost_before = self.lost.len();
+            // Those beyond the batch have no answers, and so stay.
             self.open.retain(|(index, hold)| {
                 let is_lost = hold.lock.as_ref().is_some_and(|lock| lock.is_lost(&mut answers));
                 self.lost.extend(is_lost.then_some(*index));
@@ -343,8 +347,8 @@ impl Call for Guard {
         }
     }
 
-    fn may_last(&self) -> bool {
-        true
+    fn lasting(&self) -> Option<Lasting> {
+        Some(Lasting::Wait)
     }
 
     fn is_woken_by(&self, change: &KeyChange) -> bool {

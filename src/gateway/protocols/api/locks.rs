@@ -4,7 +4,7 @@
 //! requests: a repeat at any node finds the same place. Once the lease is revoked, no delayed request can take the lock.
 
 use super::arguments::Arguments;
-use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
+use super::call::{Call, CallStep, Facts, Lasting, WORK_TIME_MAX};
 use super::holds::{HeldLock, Hold};
 use super::idempotency::hash;
 use super::json::{self, bytes_field};
@@ -13,11 +13,11 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};
-use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, key_of};
+use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, holders_in, key_of};
 use synod_client::{Cause, End, Failure, lease};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::kv::{Action, ActionAnswer, Answer, KeyChange, Txn};
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Answer, KeyChange, Txn};
 use synod_proto::wire::{Code, Served};
 
 /// The longest name that leaves space for the keys of its queue.
@@ -81,6 +81,8 @@ enum Errand {
     Renew,
     /// Gives up the place, and the request ends without the lock.
     Leave,
+    /// Revokes a lease whose seat has lost its gate. The claim would wait for that seat, and renew it for ever.
+    Revoke,
     /// Removes the place that a repeated request has taken, although its lease had the lock already.
     Tidy(HeldLock, Bytes),
 }
@@ -169,6 +171,7 @@ impl Call for Acquire {
                 self.claim = None;
                 return Ok(self.respond(None));
             }
+            Some(Errand::Revoke) => return Err(ApiError::of_action(ActionError::NoLease).at(done.revision)),
             Some(Errand::Tidy(lock, owner)) => return Ok(self.respond(Some((lock, &owner)))),
             None => {}
         }
@@ -176,6 +179,10 @@ impl Call for Acquire {
         let Some(claim) = &mut self.claim else {
             return self.on_renewed(answers, now);
         };
+        if has_seat_without_gate(claim, self.wanted.holders, answers) {
+            self.errand = Some(Errand::Revoke);
+            return Ok(CallStep::txn(Txn::of(Action::revoke(self.wanted.lease.clone()))));
+        }
         claim.receive(self.sent, now, End::Done(served)).map_err(|_| ApiError::unexpected())?;
         self.next(now)
     }
@@ -204,8 +211,8 @@ impl Call for Acquire {
         Err(ApiError::unknown(code, "the lease may have the lock; repeat the request, or revoke the lease"))
     }
 
-    fn may_last(&self) -> bool {
-        true
+    fn lasting(&self) -> Option<Lasting> {
+        Some(Lasting::Wait)
     }
 
     fn keeps_place(&self) -> bool {
@@ -319,6 +326,18 @@ impl Acquire {
             object.value("revision", &self.revision);
         }))
     }
+}
+
+/// Whether these answers to a claim's look at all seats, and then at the gate, show that it has a seat which the gate does not admit.
+fn has_seat_without_gate(claim: &Claim, holders: u32, answers: &[ActionAnswer]) -> bool {
+    let is_shut = match answers.last() {
+        Some(ActionAnswer::Found { value, .. }) => holders_in(&value.value) != Some(holders),
+        gate => gate == Some(&ActionAnswer::Absent),
+    };
+    let mut seats = answers.iter().rev().skip(1).take(holders as usize);
+    holders > 1
+        && is_shut
+        && seats.any(|seat| matches!(seat, ActionAnswer::Found { value, .. } if claim.is_own(&value.value)))
 }
 
 /// The last tick up to `due`, unless that has passed.

@@ -164,6 +164,9 @@ pub(super) fn resolve_call(call: &channel::Call) -> Result<Box<dyn Call>, ApiErr
 
     let headers = Headers::of_call(call.reports_emptied);
     let mut arguments = Arguments::new("", query, &headers, route.parameters)?;
+    if arguments.bytes("valid_ms").is_some() {
+        return Err(ApiError::bad_request("a channel has no valid_ms: the name of a write has its time limit"));
+    }
     arguments.subject = call.subject.clone();
     arguments.is_on_channel = true;
     (route.new)(&arguments)

@@ -2,10 +2,11 @@
 
 use super::arguments::{Arguments, decimal};
 use super::at::At;
-use super::call::{Call, CallStep, Facts, Freshness};
+use super::call::{Call, CallStep, Facts, Freshness, Lasting};
 use super::response::ApiError;
 use bytes::Bytes;
 use synod_proto::kv::{Done, Query, Range, RangeContent};
+use synod_proto::wire::RequestOp;
 
 /// A watch whose stream has not begun. A linearizable read first finds the current revision, because this node may be
 /// behind.
@@ -16,6 +17,7 @@ struct Start {
     /// Overrides `after`.
     last_id: Option<u64>,
     is_initial: bool,
+    is_on_channel: bool,
 }
 
 /// The call that starts a watch. A client that resumes with `Last-Event-ID` does not get the initial values again.
@@ -63,12 +65,21 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
         Some(_) => return Err(ApiError::bad_request("Synod-Emptied must be true or false")),
     };
 
-    Ok(Box::new(Start { range, after, last_id, is_initial: is_initial && last_id.is_none() }))
+    Ok(Box::new(Start {
+        range,
+        after,
+        last_id,
+        is_initial: is_initial && last_id.is_none(),
+        is_on_channel: arguments.is_on_channel,
+    }))
 }
 
 impl Call for Start {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         if self.is_initial {
+            if self.is_on_channel {
+                check_range(&self.range, facts)?;
+            }
             return Ok(CallStep::Watch { range: self.range.clone(), after: None });
         }
         if let Some(lookup) = self.after.lookup(Freshness::Linearizable)
@@ -81,8 +92,8 @@ impl Call for Start {
         Ok(CallStep::read(Query::Range(range), Freshness::Linearizable))
     }
 
-    fn may_last(&self) -> bool {
-        true
+    fn lasting(&self) -> Option<Lasting> {
+        Some(Lasting::Watch)
     }
 
     fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
@@ -94,4 +105,14 @@ impl Call for Start {
         let range = self.range.clone();
         Ok(CallStep::Watch { range, after: Some(after) })
     }
+}
+
+/// A channel confirms a watch that must wait for its first read, so it must refuse now what that read would.
+fn check_range(range: &Range, facts: &mut Facts<'_, '_>) -> Result<(), ApiError> {
+    let op = RequestOp::Watch { range: range.clone(), after: 0 };
+    op.check().map_err(|(code, detail)| ApiError::of_code(code, detail))?;
+    facts.context.authorize_request(&op).map_err(|denied| {
+        facts.context.log_denial(&format!("{}: {denied}", op.name()));
+        ApiError::of_code(denied.code, denied.reason)
+    })
 }

@@ -5,8 +5,9 @@ use crate::limits::{API_IDLE_TIMEOUT, CHANNEL_CALL_BYTES, CHANNEL_SCANS_MAX, CLI
 use crate::protocols::api::testing::{answers, call, open_channel};
 use crate::testing::Bench;
 use std::collections::BTreeSet;
+use synod_paxos::LogTime;
 use synod_proto::kv::{Answer, Page};
-use synod_proto::wire::channel::{Call, encode_cancel};
+use synod_proto::wire::channel::{Call, WriteName, encode_cancel};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 
 fn channel() -> (Bench, u64) {
@@ -94,15 +95,49 @@ fn only_a_few_watches_read_their_initial_keys_at_once() {
 }
 
 #[test]
-fn watches_take_at_most_a_quarter_of_the_memory() {
+fn watches_leave_memory_for_locks() {
     let (mut bench, id) = channel();
-    let most = (8 << 20) / 4 / CHANNEL_CALL_BYTES;
-    bench.send(id, &many(&call("GET", "/v1/watch?prefix=a&initial", "", ""), most + 1));
-    assert_eq!(statuses(&mut bench, id).last(), Some(&503));
-    assert!(bench.held().answers >= 2 << 20);
+    let watch = call("GET", &format!("/v1/watch?initial&prefix={}", "a".repeat(1000)), "", "");
+    bench.send(id, &many(&watch, 1000));
+    let confirmed = statuses(&mut bench, id).iter().filter(|status| **status == 200).count();
+    assert!((250..350).contains(&confirmed), "{confirmed} watches of 5 KiB fill 1.5 MiB");
+
+    bench.requests();
+    bench.send(id, &call("POST", "/v1/locks/", "a", r#"{"lease":"lock/a/1","wait_ms":9}"#).encode(1001));
+    assert_eq!(bench.requests().len(), 1);
 
     bench.gateway.close(id, bench.now);
-    assert_eq!((bench.held().answers, bench.gateway.budget().lasting_calls), (0, 0));
+    assert_eq!((bench.held().answers, bench.gateway.budget().lasting_bytes), (0, 0));
+}
+
+#[test]
+fn invalid_watch_is_refused_before_it_waits_for_its_scan() {
+    let mut bench = Bench::new(Some("ann no-secret read=a"));
+    let id = open_channel(&mut bench, "ann");
+    let watch = |prefix: &str| call("GET", &format!("/v1/watch?initial&prefix={prefix}"), "", "");
+    bench.send(id, &many(&watch("a"), CHANNEL_SCANS_MAX));
+    bench.send(id, &[watch(&"a".repeat(9000)).encode(8), watch("b").encode(9)].concat());
+    assert_eq!(statuses(&mut bench, id), [413, 403]);
+}
+
+#[test]
+fn watch_may_wait_long_for_its_first_reply() {
+    let (mut bench, id) = channel();
+    bench.send(id, &call("GET", "/v1/watch?key=k&after=1", "", "").encode(1));
+    let [(read, _)] = bench.requests().try_into().expect("one request");
+    bench.reply(read, done(Answer::Page(Box::new(Page::default()))));
+    bench.pass(API_IDLE_TIMEOUT);
+    assert!(statuses(&mut bench, id).is_empty() && bench.is_open(id));
+}
+
+#[test]
+fn reply_to_a_named_write_is_not_released() {
+    let (mut bench, id) = channel();
+    let name = Some(WriteName { client: 7, number: 1, valid_until: LogTime(9_000) });
+    bench.send(id, &Call { name, ..call("PUT", "/v1/keys/", "k", "v") }.encode(1));
+    assert_eq!(bench.whole_requests()[0].1.writer.id(), 7);
+    bench.gateway.close(id, bench.now);
+    assert!(bench.requests().is_empty());
 }
 
 #[test]
