@@ -70,6 +70,7 @@ use std::time::Duration;
 use synod_client::ClusterId;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChange, Range, RangeContent};
+use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request, RequestOp, Served};
 use watch::Stream;
@@ -478,7 +479,12 @@ impl ApiSession {
         let Received { mut call, name, .. } = received;
         self.waited = context.client.waited(context.service_time());
 
-        let user_name = context.user().map_or("", |user| &user.name);
+        // Turning users on closes connections, whose clients then repeat their writes. So a certificate has the same
+        // idempotency keys with and without users.
+        let user_name = match &context.client.identity {
+            Identity::Certificate(name) if Capability::ClusterConfig.is_in(node.machine.state().version()) => name,
+            _ => context.user().map_or("", |user| &user.name),
+        };
         let cluster = ClusterView::of(node.machine, context.now);
         let name = match name.map(|name| name.finish(user_name, &body, &cluster)).transpose() {
             Ok(name) => name,
