@@ -366,7 +366,13 @@ fn answers_of_transactions_are_shown_as_those_of_their_commands() {
             Some("not_a_number"),
             None,
         ),
-        ("txn get k", txn_answer(true, vec![ActionAnswer::Failed(ActionError::TooLarge)]), "txn", None, None),
+        (
+            "txn get k",
+            txn_answer(true, vec![ActionAnswer::Failed(ActionError::TooLarge)]),
+            "failed",
+            Some("too_large"),
+            None,
+        ),
         ("txn if a absent; get a", txn_answer(false, vec![]), "txn", Some("not_held"), None),
     ] {
         let reply = reply(line, answer);

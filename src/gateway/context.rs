@@ -16,7 +16,7 @@ use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::Now;
 use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::{Arrival, RequestKind};
-use crate::monitor::readiness::{Part, Readiness};
+use crate::monitor::readiness::Readiness;
 use crate::monitor::status;
 use crate::monitor::unit_limits::Refusal;
 use crate::port::Port;
@@ -460,11 +460,7 @@ impl Context<'_> {
 
     /// The readiness of the node, which includes that it knows whom to admit.
     pub(crate) fn readiness(&self, node: &Node<'_>, status: &Status) -> Readiness {
-        let mut readiness = Readiness::of(node.machine, status, self.now);
-        if readiness.has_joined.holds && matches!(self.shared.access, Access::Unknown) {
-            readiness.has_joined = Part { holds: false, reason: "it has not caught up since its start".into() };
-        }
-        readiness
+        Readiness::of(node.machine, status, &self.shared.access, self.now)
     }
 
     /// The filter for this client's diagnostic output. `None`: the client may see everything.

@@ -623,8 +623,9 @@ impl Scenario {
     /// If it is down.
     pub fn readiness(&self, id: NodeId) -> Readiness {
         let node = &self.world.cluster.nodes[place(id)];
-        let machine = node.machine().expect("the node runs");
-        Readiness::of(machine, &self.status(id), node.clock.at(self.world.cluster.now))
+        let process = node.process.as_ref().expect("the node runs");
+        let now = node.clock.at(self.world.cluster.now);
+        Readiness::of(process.turn.machine(), &self.status(id), process.env.access(), now)
     }
 
     /// The leader that a majority follows.

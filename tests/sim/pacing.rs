@@ -26,6 +26,7 @@ struct Load {
     cluster: Scenario,
     leader: NodeId,
     followers: [NodeId; 2],
+    is_leader_paced: bool,
     rounds: usize,
     /// The most bytes of chosen entries that have waited at any node.
     waiting_bytes_max: Cell<usize>,
@@ -61,7 +62,8 @@ impl Load {
         }
 
         let [leader, followers @ ..] = roles(&mut cluster, seed);
-        let mut load = Load { cluster, leader, followers, rounds: 0, waiting_bytes_max: Cell::new(0) };
+        let is_leader_paced = unpaced_bytes < u64::MAX;
+        let mut load = Load { cluster, leader, followers, is_leader_paced, rounds: 0, waiting_bytes_max: Cell::new(0) };
         load.overwrite();
         load
     }
@@ -105,8 +107,12 @@ impl Load {
         }
 
         let written = self.cluster.status(self.leader).applied;
-        let has_applied = |cluster: &Scenario| cluster.ids().iter().all(|id| cluster.status(*id).applied >= written);
+        let has_applied = |cluster: &Scenario| {
+            cluster.ids().iter().all(|id| cluster.machine(*id).is_some_and(|node| node.state().applied() >= written))
+        };
         assert!(self.cluster.run_until(PATIENCE, has_applied).is_some());
+        // Only a leader that never waits may leave a follower so far behind.
+        assert!(!self.is_leader_paced || self.cluster.count("restarts for a snapshot") == 0);
         assert_eq!(self.cluster.campaigns(), campaigns);
     }
 

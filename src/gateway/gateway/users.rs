@@ -73,6 +73,11 @@ impl Gateway {
         self.rules = rules;
     }
 
+    /// Whom the node admits.
+    pub fn access(&self) -> &Access {
+        &self.shared.access
+    }
+
     /// Notes that the node's state counts as current until this time. The gateway finds that out by itself, unless a
     /// test plays the machine.
     pub fn set_current_until(&mut self, until: Time, now: Time) {

@@ -1,5 +1,6 @@
 //! Whether a node can serve requests, in four parts with reasons: `ready` at the debug port, `/livez` and `/readyz`.
 
+use crate::access::Access;
 use std::collections::BTreeMap;
 use synod_engine::connections::Peer;
 use synod_engine::machine::{Machine, Status};
@@ -33,12 +34,14 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    /// The readiness of the node with this machine and `status`.
-    pub fn of(machine: &Machine, status: &Status, now: Time) -> Readiness {
+    /// The readiness of the node with this machine and `status`. A node that does not know whom to admit has not joined.
+    pub fn of(machine: &Machine, status: &Status, access: &Access, now: Time) -> Readiness {
         let is_ending = machine.is_ending();
         let obstacle = machine.write_obstacle(now);
         let join_obstacle = machine.standing().join_obstacle(now, machine.consensus(), machine.state());
         let join_obstacle = join_obstacle.or_else(|| machine.upgrade_view().floor_obstacle());
+        let is_unknown = matches!(access, Access::Unknown);
+        let join_obstacle = join_obstacle.or_else(|| is_unknown.then(|| "it has not caught up since its start".into()));
         let quorum = machine.replica().membership().quorum();
 
         Readiness {

@@ -32,6 +32,7 @@ use synod_engine::input::TurnInput;
 use synod_engine::machine::{DamageFinding, Input, Machine, Memory, Note, Quota, RequestId};
 use synod_engine::storage::sim::{SimDisk, SimFile};
 use synod_engine::turn::Turn;
+use synod_gateway::access::Access;
 use synod_gateway::{Gateway, Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
@@ -174,6 +175,10 @@ impl SimEnvironment {
 
     pub(crate) fn gateway(&mut self) -> &mut Gateway {
         &mut self.gateway.gateway
+    }
+
+    pub(crate) fn access(&self) -> &Access {
+        self.gateway.gateway.access()
     }
 
     pub(crate) fn lift_reply_limit(&mut self) {

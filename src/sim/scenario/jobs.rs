@@ -5,7 +5,7 @@
 //!
 //! The plan of faults rarely hits the millisecond in which a job is fetched, so some pushes and fetches bring a kill or a stop.
 
-use super::{Scenario, Socket};
+use super::{NO_END, Scenario, Socket};
 use crate::clients::client::SimClient;
 use crate::faults::{Fault, FaultSet};
 use crate::node::env::Arrival;
@@ -164,8 +164,9 @@ impl Run {
 
         let members = Some(false);
         let join = Some(false);
-        let options =
-            Options { nodes: Some(nodes), faults, fault_duration: STORM, members, join, ..Options::new(seed) };
+        // The end of the faults cuts off a minority, which would be a fault of its own for a node that drains.
+        let fault_duration = if faults == FaultSet::NONE { NO_END } else { STORM };
+        let options = Options { nodes: Some(nodes), faults, fault_duration, members, join, ..Options::new(seed) };
         let hosts = vec![SimClient::of_node(0, Prng::new(seed))];
 
         let mut scenario = Scenario { world: World::with_clients(&options, Transcript::default(), hosts) };

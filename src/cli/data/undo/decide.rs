@@ -89,7 +89,7 @@ impl Decisions {
             (None, None) => (delete, Some("it did not exist".into())),
             (Some(old), None) => match self.restoration(key, track, old) {
                 Ok(write) => (write, None),
-                Err(conflict) => return Some(conflict),
+                Err(conflict) => return Some(*conflict),
             },
         };
 
@@ -136,7 +136,7 @@ impl Decisions {
         let key_there = database::stored_key(db, &name);
         Some(match self.restoration(key, track, old) {
             Ok(write) => (Verdict::Write(Write { key: key_there, phase: Phase::of(&write), ..write }), risks),
-            Err(conflict) => conflict,
+            Err(conflict) => *conflict,
         })
     }
 
@@ -152,13 +152,14 @@ impl Decisions {
     }
 
     /// The write that gives an absent key its old state, or else a conflict that no flag resolves.
-    fn restoration(&self, key: &Bytes, track: &Track, old: &State) -> Result<Write, Decision> {
+    fn restoration(&self, key: &Bytes, track: &Track, old: &State) -> Result<Write, Box<Decision>> {
         let write = Write { key: key.clone(), ttl: old.ttl(), lease: old.lease().cloned(), ..Write::default() };
         let Shape::Collection(name) = old.shape else {
             return Ok(Write { content: Some(Content::String(track.old_value.clone())), ..write });
         };
         if let Some(why) = old.obstacle(key) {
-            return Err((Verdict::Conflict, vec![format!("this {name} cannot be written again, because {why}")]));
+            let why = format!("this {name} cannot be written again, because {why}");
+            return Err(Box::new((Verdict::Conflict, vec![why])));
         }
 
         let may_be_edited = track.was_edited_or_replaced;
@@ -168,7 +169,7 @@ impl Decisions {
             None if may_be_edited => format!("the {name} was edited, and the history keeps no single edits"),
             None => format!("the nodes have not kept this {name}"),
         };
-        Err((Verdict::Missing, vec![why]))
+        Err(Box::new((Verdict::Missing, vec![why])))
     }
 
     /// The conflicts about what the key holds now, and about the writes of others.

@@ -329,6 +329,7 @@ fn without_room_for_it_a_snapshot_is_put_off_and_nothing_else_happens() {
     let (mut turn, mut env) = with_a_snapshot_under_way(&disk);
     disk.fail(DiskOp::Write, 3, Fault::NoSpace); // after those of the log and of `SYNCED`
     turn.run(&mut env).unwrap();
+    turn.run(&mut env).unwrap();
     assert!(env.lines.iter().any(|line| line.contains("postponed")), "{:#?}", env.lines);
     turn.run(&mut env).unwrap();
     assert!(snapshots(&disk).is_empty() && disk.list().unwrap().iter().all(|name| !name.ends_with(".tmp")));
