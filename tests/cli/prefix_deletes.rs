@@ -51,7 +51,7 @@ fn flush_within_a_transaction_is_the_last_flush() {
 #[test]
 fn worker_cannot_commit_after_its_lease() {
     let cluster = start_cluster(1, &[]);
-    let txn = |lines: &str| cluster.synod(["txn", "-"]).run_with(lines.to_owned());
+    let txn = |lines: &str| cluster.synod(["txn", "-"]).run_with(lines);
     txn("lease keep-alive gone\nput result 1").reports(1, r#"then[0] (keep_alive "gone") failed"#);
     assert_eq!(cluster.synod(["list"]).run().ok().stdout, "");
 

@@ -144,7 +144,7 @@ fn back_leads_to_no_key_of_the_first_user() {
 
 #[test]
 fn second_user_gets_no_writes_of_the_first() {
-    let company = Company::start();
+    let mut company = Company::start();
     let mut browser = company.visit("", "ops");
     browser.wait_for(HAS_WAGES);
 
@@ -156,7 +156,7 @@ fn second_user_gets_no_writes_of_the_first() {
 
 #[test]
 fn draft_outlasts_a_new_secret_of_its_user() {
-    let company = Company::start();
+    let mut company = Company::start();
     let mut browser = company.visit("#keys/hr/ann", "hr");
     wait_for_text(&mut browser, "value", "90210");
     browser.type_into("value", "more");
