@@ -1,15 +1,17 @@
 //! The users in the cluster's table: a removal holds at every node, and a users file only founds them.
 
+use crate::support::http::{Request, Response};
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::secured::{Secured, edit_users};
 use crate::support::{PATIENCE, SMALL, TLS, connect, start_cluster};
 use rustix::process::Signal;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufReader, Read, Write};
 use synod::client::blocking::Client;
 use synod::client::{Options, Security};
 use synod::paxos::NodeId;
+use synod_client::probe::Stream;
 use synod_gateway::access::{Reuse, User, UserTable};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 use synod_node::certs::Holder;
@@ -171,4 +173,27 @@ fn diagnostics_show_no_user() {
         let shown = secured.cluster.ask(1, line).expect("it answers");
         assert!(!shown.starts_with("ERR") && !shown.contains("carol") && !shown.contains("sha256"), "{line}: {shown}");
     }
+}
+
+#[test]
+fn keyed_write_runs_once_while_users_are_turned_on_and_off() {
+    let mut cluster = start_cluster(1, &[TLS]);
+    let security = cluster.security().expect("it has certificates");
+    let address = cluster.debug_address(1).to_string();
+    let increment = |key: &str| {
+        let headers = [&format!("Idempotency-Key: {key}"), "Content-Type: application/json"];
+        let request = Request::new("POST /v1/txn").headers(headers).body(r#"{"then":[{"op":"incr","key":"n"}]}"#);
+        let mut stream = Stream::dial(&address, PATIENCE, &security).expect("the node accepts");
+        stream.write_all(&request.encode()).expect("the node reads");
+        Response::read(&mut BufReader::new(stream)).expect("the node answers").ok()["answers"][0]["number"].clone()
+    };
+
+    assert_eq!(increment("before"), 1);
+    edit_users(&mut cluster, |users| users.add(&admin("admin"), Reuse::Refuse));
+    assert_eq!([increment("before"), increment("between")], [1, 2]);
+    edit_users(&mut cluster, |users| {
+        users.remove_all();
+        Ok(())
+    });
+    assert_eq!([increment("before"), increment("between"), increment("after")], [1, 2, 3]);
 }

@@ -95,6 +95,11 @@ impl ClientRecords {
         self.records.is_empty()
     }
 
+    /// Whether the client with this id has a record.
+    pub fn contains(&self, id: u128) -> bool {
+        self.records.get(id).is_some()
+    }
+
     /// Bytes of all cached replies.
     pub fn bytes(&self) -> u64 {
         self.holdings.bytes()

@@ -7,10 +7,13 @@
 use super::request::Head;
 use super::response::ApiError;
 use super::ticket::{self, Ticket};
+use crate::access::Identity;
+use crate::context::Context;
 use crate::local_client::ClusterView;
 use ring::digest::{self, SHA256};
 use std::time::Duration;
 use synod_client::WriteId;
+use synod_engine::kv::clients::ClientRecords;
 use synod_proto::kv::Writer;
 use synod_proto::wire::{Code, RefusalCause, Request};
 
@@ -77,10 +80,16 @@ impl PartialName {
         Ok(Some(PartialName::Keyed { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
     }
 
-    pub(super) fn finish(self, user: &str, body: &[u8], cluster: &ClusterView) -> Result<Idempotency, ApiError> {
+    /// `id_of` gives the client id of an idempotency key.
+    pub(super) fn finish(
+        self,
+        id_of: impl FnOnce(&str) -> u128,
+        body: &[u8],
+        cluster: &ClusterView,
+    ) -> Result<Idempotency, ApiError> {
         match self {
             PartialName::Keyed { key, head_hash } => Ok(Idempotency::Key {
-                id: hash(&[user.as_bytes(), key.as_bytes()]).max(1),
+                id: id_of(&key),
                 // A number is positive, and far enough below 2^62 that nothing overflows.
                 number: (hash(&[&head_hash.to_be_bytes(), body]) >> 67) as u64 + 1,
             }),
@@ -90,6 +99,19 @@ impl PartialName {
             }
         }
     }
+}
+
+/// The client id of this client's idempotency key.
+///
+/// A certificate becomes a user when users are turned on, and that closes its connection. So a key keeps the id under which
+/// the cluster remembers it. A node that has applied the change has applied every write from before it.
+pub(super) fn client_id(key: &str, context: &Context<'_>, records: &ClientRecords) -> u128 {
+    let id_as = |user: &str| hash(&[user.as_bytes(), key.as_bytes()]).max(1);
+    let user = context.user().map_or("", |user| &user.name);
+    let Identity::Certificate(name) = &context.client.identity else { return id_as(user) };
+
+    let earlier = id_as(if user.is_empty() { name } else { "" });
+    if records.contains(earlier) { earlier } else { id_as(user) }
 }
 
 impl Idempotency {

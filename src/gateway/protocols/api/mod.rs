@@ -74,7 +74,6 @@ use response::{ApiError, Delivery, Response};
 use routes::Received;
 use synod_client::ClusterId;
 use synod_paxos::time::Time;
-use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply};
 
@@ -463,15 +462,9 @@ impl ApiSession {
     /// Begins the call of a complete request.
     fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, received: Received, body: Bytes) {
         let Received { call, name, .. } = received;
-
-        // Turning users on closes connections, whose clients then repeat their writes. So a certificate has the same
-        // idempotency keys with and without users.
-        let user_name = match &context.client.identity {
-            Identity::Certificate(name) if Capability::ClusterConfig.is_in(node.machine.state().version()) => name,
-            _ => context.user().map_or("", |user| &user.name),
-        };
+        let id_of = |key: &str| idempotency::client_id(key, context, node.machine.state().clients());
         let cluster = ClusterView::of(node.machine, context.now);
-        let name = match name.map(|name| name.finish(user_name, &body, &cluster)).transpose() {
+        let name = match name.map(|name| name.finish(id_of, &body, &cluster)).transpose() {
             Ok(name) => name,
             Err(error) => return self.respond(context, error.into()),
         };
