@@ -58,8 +58,6 @@ pub const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 pub const API_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Maximum number of open calls on one channel.
 pub(crate) const CHANNEL_CALLS_MAX: usize = 32_768;
-/// About the memory of a watch or wait on a channel, without the copies of its arguments.
-pub(crate) const CHANNEL_CALL_BYTES: usize = 2048;
 /// Maximum number of watches on one channel that read their initial values at once.
 pub(crate) const CHANNEL_SCANS_MAX: usize = 4;
 /// Time for nodes to report what happened, for a trace.

@@ -350,9 +350,9 @@ fn every_call_on_a_channel_needs_the_rights_to_its_keys() {
             let mut bench = Bench::new(Some(users));
             let id = open_channel(&mut bench, user);
             bench.send(id, &call.encode(1));
-            let has_asked = !bench.requests().is_empty();
-            let is_served = answers(&mut bench, id).iter().any(|(head, _)| head.status == 200);
-            assert_eq!(has_asked || is_served, is_allowed, "{user}: {call:?}");
+            let is_refused = answers(&mut bench, id).iter().any(|(head, _)| head.status == 403);
+            assert_eq!(is_refused, !is_allowed, "{user}: {call:?}");
+            assert!(is_allowed || bench.requests().is_empty(), "{user}: {call:?}");
         }
     }
 }

@@ -17,8 +17,8 @@ use crate::client::{Client, Limits};
 use crate::context::Context;
 use crate::host::Node;
 use crate::limits::{
-    API_IDLE_TIMEOUT, CHANNEL_CALL_BYTES, CHANNEL_CALLS_MAX, CHANNEL_SCANS_MAX, CLIENT_ANSWERS_CROWDED_BYTES,
-    CLIENT_ANSWERS_MAX_BYTES, CLIENT_IN_FLIGHT_MAX,
+    API_IDLE_TIMEOUT, CHANNEL_CALLS_MAX, CHANNEL_SCANS_MAX, CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_ANSWERS_MAX_BYTES,
+    CLIENT_IN_FLIGHT_MAX,
 };
 use crate::local_client::ClusterView;
 use crate::protocols::binary;
@@ -34,6 +34,8 @@ use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, Outcome, Reply, frame};
 
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// About the memory of a watch or wait, without the copies of its arguments.
+pub(super) const CALL_BYTES: usize = size_of::<Exchange>() + 1024;
 /// What a page counts towards the channel's limit while it is read. This only delays the next calls.
 const PAGE_GUESS_BYTES: usize = 256 * 1024;
 /// A channel keeps this many idle exchanges for good.
@@ -91,6 +93,9 @@ struct OpenCall {
 
 impl ProtocolSession for ChannelSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        // A call such as `/v1/sizes` ends the client's turn by lowering this limit, which must not slow later calls.
+        context.client.limits.requests_per_turn = usize::MAX;
+
         let buffers = &mut context.client.buffers;
         if self.unwanted_bytes > 0 {
             let dropped = self.unwanted_bytes.min(buffers.input.len());
@@ -284,7 +289,7 @@ impl ChannelSession {
         body: Bytes,
     ) -> Result<(), ApiError> {
         // A call keeps up to three copies of an argument, such as the holder of a lock.
-        let bytes = CHANNEL_CALL_BYTES + 3 * body.len();
+        let bytes = CALL_BYTES + 3 * body.len();
         let request = Call::decode(body).map_err(|error| ApiError::bad_request(format!("invalid CALL: {error}")))?;
         let call = routes::resolve_call(&request)?;
         let name = request.name.map(|name| {

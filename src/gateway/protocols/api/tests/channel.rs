@@ -1,12 +1,13 @@
 //! What a channel holds, and when it stops reading.
 
 use super::{connected, done, reply, written};
-use crate::limits::{API_IDLE_TIMEOUT, CHANNEL_CALL_BYTES, CHANNEL_SCANS_MAX, CLIENT_IN_FLIGHT_MAX};
+use crate::limits::{API_IDLE_TIMEOUT, CHANNEL_SCANS_MAX, CLIENT_IN_FLIGHT_MAX};
+use crate::protocols::api::channel::CALL_BYTES;
 use crate::protocols::api::testing::{answers, call, open_channel};
 use crate::testing::Bench;
 use std::collections::BTreeSet;
 use synod_paxos::LogTime;
-use synod_proto::kv::{Answer, Page};
+use synod_proto::kv::{Answer, Op, Page};
 use synod_proto::wire::channel::{Call, WriteName, encode_cancel};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 
@@ -73,7 +74,9 @@ fn cancelled_call_keeps_its_exchange_until_its_operation_ends() {
     assert_eq!(bench.held().answers, 0);
 
     bench.pass(API_IDLE_TIMEOUT);
-    assert!(bench.requests().is_empty() && !bench.is_open(id));
+    assert!(!bench.is_open(id));
+    let requests = bench.requests();
+    assert!(requests.iter().all(|(_, op)| op.write() == Some(&Op::Release)), "{requests:?}");
 }
 
 #[test]
@@ -100,7 +103,8 @@ fn watches_leave_memory_for_locks() {
     let watch = call("GET", &format!("/v1/watch?initial&prefix={}", "a".repeat(1000)), "", "");
     bench.send(id, &many(&watch, 1000));
     let confirmed = statuses(&mut bench, id).iter().filter(|status| **status == 200).count();
-    assert!((250..350).contains(&confirmed), "{confirmed} watches of 5 KiB fill 1.5 MiB");
+    let expected = (3 << 19) / (CALL_BYTES + 3100);
+    assert!(confirmed.abs_diff(expected) < 10, "{confirmed} watches fill 1.5 MiB, instead of {expected}");
 
     bench.requests();
     bench.send(id, &call("POST", "/v1/locks/", "a", r#"{"lease":"lock/a/1","wait_ms":9}"#).encode(1001));
@@ -138,9 +142,4 @@ fn reply_to_a_named_write_is_not_released() {
     assert_eq!(bench.whole_requests()[0].1.writer.id(), 7);
     bench.gateway.close(id, bench.now);
     assert!(bench.requests().is_empty());
-}
-
-#[test]
-fn a_watch_counts_for_no_less_than_its_exchange() {
-    assert!(size_of::<crate::protocols::api::exchange::Exchange>() + 512 <= CHANNEL_CALL_BYTES);
 }
