@@ -122,6 +122,7 @@ impl Document {
                 "maxProperties" => Some(entries(value).count() as u64) <= rule.as_u64(),
                 "minimum" => value.as_i64() >= rule.as_i64(),
                 "maximum" => value.as_i64() <= rule.as_i64(),
+                "minItems" => value.as_array().map(|items| items.len() as u64) >= rule.as_u64(),
                 "maxItems" => value.as_array().map(|items| items.len() as u64) <= rule.as_u64(),
                 "not" => !self.accepts(rule, value),
                 "anyOf" => fitting() > 0,
