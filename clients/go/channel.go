@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"net"
+	"net/http"
 	"os"
 	"runtime"
 	"sync"
@@ -172,6 +173,13 @@ func (ch *channel) next(ctx context.Context, call *call) (answer, *Error) {
 	call.answers = call.answers[1:]
 	call.unread -= len(first.body)
 	return first, nil
+}
+
+// hasBacklog reports whether a watch has further events that it need not wait for.
+func (ch *channel) hasBacklog(call *call) bool {
+	ch.mutex.Lock()
+	defer ch.mutex.Unlock()
+	return call.err == errBehind || (len(call.answers) > 0 && call.answers[0].status == http.StatusOK)
 }
 
 func (ch *channel) readFor(ctx context.Context, own *call) {

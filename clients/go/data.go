@@ -148,9 +148,12 @@ type Event struct {
 	// IsContinued says that the next event belongs to the same write. Only a very large Redis write has several revisions.
 	IsContinued bool
 
-	lastRevision int64      // of its write; 0: that has only this one
-	emptied      []keyRange // only for [Client.Follow]; they come before the changes
-	isStale      bool       // only for [Client.Follow]
+	lastRevision int64 // of its write; 0: that has only this one
+
+	// Only [Client.Follow] uses these fields.
+	emptied []keyRange // they come before the changes
+	arrived instant
+	isPause bool // the event only says that nothing is unread
 }
 
 // keyRange has the keys from start on, and before end unless that is empty.

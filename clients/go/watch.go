@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net/http"
 	"net/url"
 	"slices"
 	"time"
@@ -31,7 +32,7 @@ type watch struct {
 	present       []Change // those that the current stream has sent so far
 	hasPosition   bool
 	after         int64
-	flags         byte
+	isMirror      bool   // it reports emptied ranges and pauses
 	held          *Event // waits until it is known whether its write has another event
 	writeEnd      int64  // the last revision of the latest write that has several
 }
@@ -77,7 +78,9 @@ func (w *watch) take(ready []Event, kind int64, event Event) []Event {
 	// The first progress event completes the initial keys.
 	if kind == eventProgress && w.needsInitial {
 		w.needsInitial = false
-		return append(ready, Event{Revision: event.Revision, Changes: w.takePresent(), IsInitial: true})
+		event.Changes = w.takePresent()
+		event.IsInitial = true
+		return append(ready, event)
 	}
 
 	isChange := kind == eventChange
@@ -129,7 +132,11 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 
 // stream yields the events of one call. It reports whether the watch should go on with another. An outage is no error.
 func (c *Client) stream(ctx context.Context, w *watch, yield func(Event, error) bool) (bool, error) {
-	opened, err := c.send(ctx, request{method: methodGet, flags: w.flags, path: w.path(), lane: watchLane, waits: true})
+	r := request{method: methodGet, path: w.path(), lane: watchLane, waits: true}
+	if w.isMirror {
+		r.flags = flagEmptied
+	}
+	opened, err := c.send(ctx, r)
 	if errors.Is(err, ErrUnavailable) {
 		return true, nil
 	} else if err != nil {
@@ -139,34 +146,42 @@ func (c *Client) stream(ctx context.Context, w *watch, yield func(Event, error) 
 	defer opened.channel.cancel(opened.call, errEnded)
 
 	w.present = nil
-	var ready []Event
-	for fields := (cursor{rest: opened.body}); ; {
-		for len(fields.rest) > 0 {
-			kind, received := readEvent(&fields)
-			if fields.isShort {
-				return false, unfitAnswer()
+	for next := (answer{body: opened.body, arrived: now()}); ; {
+		events, err := w.read(next)
+		if err != nil {
+			return false, err
+		}
+		if w.isMirror && !opened.channel.hasBacklog(opened.call) {
+			events = append(events, Event{isPause: true})
+		}
+		for _, event := range events {
+			if ctx.Err() != nil {
+				return false, canceled(ctx)
+			} else if !yield(event, nil) {
+				return false, nil
 			}
-			ready = w.take(ready[:0], kind, received)
-			for _, event := range ready {
-				if ctx.Err() != nil {
-					return false, canceled(ctx)
-				} else if !yield(event, nil) {
-					return false, nil
-				}
-			}
-			clear(ready)
 		}
 
-		next, failure := opened.channel.next(ctx, opened.call)
-		if failure == nil && next.status != 200 {
+		var failure *Error
+		if next, failure = opened.channel.next(ctx, opened.call); failure == nil && next.status != http.StatusOK {
 			failure = opened.channel.peer.refusal(next.status, next.body)
 		}
 		if failure != nil {
 			c.interrupted(ctx, &opened.attempt, failure)
 			return true, nil
 		}
-		fields.rest = next.body
 	}
+}
+
+// read returns the events that follow from an answer for the caller.
+func (w *watch) read(next answer) (ready []Event, _ error) {
+	fields := cursor{rest: next.body}
+	for len(fields.rest) > 0 {
+		kind, event := readEvent(&fields)
+		event.arrived = next.arrived
+		ready = w.take(ready, kind, event)
+	}
+	return ready, fields.err()
 }
 
 // interrupted handles the end of a stream. If the cause is final, the next call of the watch fails with it.
