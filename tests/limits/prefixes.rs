@@ -46,10 +46,23 @@ fn every_port_refuses_growth() {
     // Only the one command of a pipeline fails.
     let [before, refused, after] =
         redis.pipeline([&["SET", "a", &value], &["SET", "shop/new", &value], &["SET", "b", &value]]);
-    assert!(before == "+OK" && refused.contains(REFUSAL) && after == "+OK", "{before} {refused} {after}");
+    assert!(before.trim() == "+OK" && refused.contains(REFUSAL) && after.trim() == "+OK", "{before} {refused} {after}");
 
     redis.must("DEL shop/0");
     redis.must_call(&["SET", "shop/new", &value]);
+}
+
+#[test]
+fn pipeline_may_use_what_it_has_freed() {
+    let (_cluster, mut redis) = full_shop(1);
+    let value = "x".repeat(10_000);
+    let [_, set, _, push] = redis.pipeline([
+        &["DEL", "shop/0"],
+        &["SET", "shop/a", &value],
+        &["DEL", "shop/a"],
+        &["RPUSH", "shop/list", &value],
+    ]);
+    assert_eq!([set.trim(), push.trim()], ["+OK", ":1"]);
 }
 
 #[test]
