@@ -1,23 +1,30 @@
 """The blocking client. It runs the same coroutines as the asyncio client, as `_runtime.py` explains."""
 
 import contextlib
-import ssl
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from typing import Self
+import functools
+from collections.abc import Callable, Coroutine, Generator, Iterator
+from typing import Any, Concatenate, Self
 
-from ._data import Entry, Event, Holder, If, Op, Snapshot, TxnResult
-from ._errors import LockHeldError, SynodError
+from ._base import BaseClient
+from ._data import Entry, Event, Snapshot
+from ._errors import LockHeldError
 from ._keys import Keys, Listing
 from ._lease import BaseLease, BaseLock
 from ._lock import Claim
 from ._renewals import new_lease
-from ._settings import Settings
 from ._threads import ThreadRuntime, run
-from ._transport import Transport
 from ._watch import Follower, Watch
 
 
-class Client:
+def blocking[**P, T](method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+    @functools.wraps(method)
+    def call(self: BaseClient, /, *arguments: P.args, **options: P.kwargs) -> T:
+        return run(method(self, *arguments, **options))
+
+    return call
+
+
+class Client(BaseClient):
     """A client of one cluster. Threads may share it. It connects at its first request. All times are in seconds.
 
     Args:
@@ -35,71 +42,19 @@ class Client:
     in the child, `held` is false, and releasing them does nothing.
     """
 
-    def __init__(
-        self,
-        urls: str | Sequence[str] | None = None,
-        *,
-        secret: str | None = None,
-        tls: ssl.SSLContext | None = None,
-        timeout: float = 10,
-        attempt_timeout: float = 2,
-        on_retry: Callable[[SynodError], None] | None = None,
-        calls_max: int = 64,
-        turn_timeout: float | None = None,
-        cluster_id: str | None = None,
-    ) -> None:
-        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout, cluster_id)
-        self._transport = Transport(settings, ThreadRuntime)
-        self._keys = Keys(self._transport)
+    _runtime_class = ThreadRuntime
 
-    def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
-        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
-
-        With `stale`, a node answers from its own copy. That works without a majority, but the result may be old.
-        It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
-        """
-        return run(self._keys.get(key, at=at, stale=stale))
-
-    def put(self, key: str | bytes, value: str | bytes, *, ttl: float | None = None, lease: str | None = None) -> int:
-        """Writes a key, and returns its new version. It expires after `ttl`, or with the lease whose id is `lease`."""
-        return run(self._keys.put(key, value, ttl=ttl, lease=lease))
-
-    def compare_and_set(
-        self, key: str | bytes, value: str | bytes, *, version: int, ttl: float | None = None, lease: str | None = None
-    ) -> int | None:
-        """Like `put`, but only if the key has this version, where 0 means absent. Otherwise it returns None."""
-        return run(self._keys.compare_and_set(key, value, version=version, ttl=ttl, lease=lease))
-
-    def delete(self, key: str | bytes) -> bool:
-        """Deletes a key, and returns whether it existed."""
-        return run(self._keys.delete(key))
-
-    def delete_prefix(self, prefix: str | bytes) -> int:
-        """Atomically deletes all keys with a prefix, and returns their number. The prefix must not be empty."""
-        return run(self._keys.delete_prefix(prefix))
-
-    def expire(self, key: str | bytes, ttl: float) -> bool:
-        """Gives a key a TTL instead of its old TTL or lease, and returns whether the key exists."""
-        return run(self._keys.expire(key, ttl))
-
-    def persist(self, key: str | bytes) -> bool:
-        """Removes a key's TTL or lease, and returns whether the key exists."""
-        return run(self._keys.persist(key))
-
-    def incr(self, key: str | bytes, by: int = 1) -> int:
-        """Adds to the whole number in a key, and returns the sum. An absent key counts as 0."""
-        return run(self._keys.incr(key, by))
-
-    def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
-        """Atomically runs `then` if all conditions hold, and else `otherwise`.
-
-        If an action fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
-        """
-        return run(self._keys.txn(when, then, otherwise))
-
-    def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:
-        """Counts the keys with a prefix, now or at the revision `at`."""
-        return run(self._keys.count(prefix, at=at))
+    get = blocking(Keys.get)
+    put = blocking(Keys.put)
+    compare_and_set = blocking(Keys.compare_and_set)
+    delete = blocking(Keys.delete)
+    delete_prefix = blocking(Keys.delete_prefix)
+    expire = blocking(Keys.expire)
+    persist = blocking(Keys.persist)
+    incr = blocking(Keys.incr)
+    txn = blocking(Keys.txn)
+    count = blocking(Keys.count)
+    lock_holder = blocking(Keys.lock_holder)
 
     def list(
         self,
@@ -180,10 +135,6 @@ class Client:
         with contextlib.suppress(LockHeldError):
             return self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict, holders=holders)
         return None
-
-    def lock_holder(self, name: str) -> Holder | None:
-        """Tells who holds a lock. Returns None if it is free."""
-        return run(self._keys.lock_holder(name))
 
     def close(self) -> None:
         """Ends all requests, watches and renewals, also those of other threads. Leases can still be released.

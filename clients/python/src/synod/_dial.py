@@ -119,11 +119,11 @@ def secure(link: Link, node: Node, credentials: Credentials) -> None:
     link.tls.shake_hands(link)
 
     # A node's certificate need not list the host of its main port, but no user may pose as a node.
-    if credentials.node_name:
+    if credentials.checks_identity:
         names = (link.tls.session.getpeercert() or {}).get("subjectAltName", ())
         uris = [str(name[1]) for name in names if name[0] == "URI"]
-        if len(uris) != 1 or not re.fullmatch(credentials.node_name, uris[0]):
-            raise ssl.SSLCertVerificationError(0, f"its certificate is for {uris}, not for a node of this cluster")
+        if len(uris) != 1 or not re.fullmatch(r"synod://[^/]+/node/\d+", uris[0]):
+            raise ssl.SSLCertVerificationError(0, f"its certificate is for {uris}, and not for a node")
 
 
 def upgrade(link: Link, node: Node, headers: str) -> Link | SynodError:

@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterable
 
 from . import _data as data
+from ._base import BaseClient
 from ._codec import DELETE, GET, POST, PUT, encode_json, item_of, page_of
 from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape, to_bytes
 from ._errors import NotDoneError, UnknownOutcomeError
@@ -16,10 +17,7 @@ PAGE_KEYS = 10_000
 KEY_WRITES = ("put", "delete", "expire", "incr", "append")
 
 
-class Keys:
-    def __init__(self, transport: Transport) -> None:
-        self._transport = transport
-
+class Keys(BaseClient):
     async def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
 
@@ -59,15 +57,15 @@ class Keys:
 
     async def expire(self, key: str | bytes, ttl: float) -> bool:
         """Gives a key a TTL instead of its old TTL or lease, and returns whether the key exists."""
-        return (await self._answer(Op.expire(key, ttl))).found
+        return (await act(self._transport, Op.expire(key, ttl))).found
 
     async def persist(self, key: str | bytes) -> bool:
         """Removes a key's TTL or lease, and returns whether the key exists."""
-        return (await self._answer(Op.persist(key))).found
+        return (await act(self._transport, Op.persist(key))).found
 
     async def incr(self, key: str | bytes, by: int = 1) -> int:
         """Adds to the whole number in a key, and returns the sum. An absent key counts as 0."""
-        return (await self._answer(Op.incr(key, by))).number
+        return (await act(self._transport, Op.incr(key, by))).number
 
     async def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
         """Atomically runs `then` if all conditions hold, and else `otherwise`.
@@ -75,7 +73,7 @@ class Keys:
         If an action fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
         """
         body = {"if": [it.json for it in when], "then": [it.json for it in then], "else": [it.json for it in otherwise]}
-        reply = await self._transact(body)
+        reply = await transact(self._transport, body)
         return TxnResult(reply["held"], [data.answer_of(answer) for answer in reply["answers"]], reply["revision"])
 
     async def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:
@@ -95,14 +93,15 @@ class Keys:
         found = await find(self._transport, "lock/" + name)
         return Holder(found[0].value.rsplit(",id=", 1)[0], found[1]) if found else None
 
-    async def _transact(self, body: Json) -> Json:
-        request = Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True)
-        reply = (await self._transport.send(request)).json()
-        raise_failed_write(body, reply)
-        return reply
 
-    async def _answer(self, op: Op) -> Answer:
-        return data.answer_of((await self._transact({"then": [op.json]}))["answers"][0])
+async def transact(transport: Transport, body: Json) -> Json:
+    reply = (await transport.send(Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True))).json()
+    raise_failed_write(body, reply)
+    return reply
+
+
+async def act(transport: Transport, op: Op) -> Answer:
+    return data.answer_of((await transact(transport, {"then": [op.json]}))["answers"][0])
 
 
 def raise_failed_write(body: Json, reply: Json) -> None:

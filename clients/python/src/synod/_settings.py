@@ -1,6 +1,5 @@
 """A client's options, with their defaults from the environment."""
 
-import base64
 import contextlib
 import inspect
 import math
@@ -45,8 +44,8 @@ class Node:
 class Credentials:
     headers: str
     tls: ssl.SSLContext | None
-    node_name: str | None = None
-    """The pattern for the URI in a node's certificate, if that is checked instead of the host name."""
+    checks_identity: bool = False
+    """The certificate must be a node's, instead of listing the host."""
 
 
 class Settings:
@@ -125,10 +124,8 @@ class Settings:
             return Credentials(headers, self._tls)
 
         context = load_tls(*self._tls_files)
-        if not self._uses_endpoints:
-            return Credentials(headers, context)
-        context.check_hostname = False
-        return Credentials(headers, context, node_name_pattern(self._tls_files[1]))
+        context.check_hostname = not self._uses_endpoints
+        return Credentials(headers, context, checks_identity=self._uses_endpoints)
 
 
 def pin_of(pin: str | None) -> str:
@@ -149,13 +146,6 @@ def urls_of_endpoints(tls: ssl.SSLContext | None) -> list[str]:
         if not re.fullmatch(r"[^/@\s]+:\d+", endpoint):
             raise ValueError(f"SYNOD_ENDPOINTS has {endpoint!r}, which is not an address such as db1:7001")
     return [f"{scheme}://{endpoint}" for endpoint in endpoints]
-
-
-def node_name_pattern(certificate: Path | None) -> str:
-    """As for `synod`, a node must belong to the cluster that the client's own certificate names."""
-    pem = re.search(rb"BEGIN CERTIFICATE-----([^-]*)", certificate.read_bytes()) if certificate else None
-    own = re.search(rb"synod://([\w.~%-]+)/", base64.b64decode(pem[1])) if pem else None
-    return rf"synod://{re.escape(own[1].decode()) if own else '[^/]+'}/node/\d+"
 
 
 def file_of(variable: str) -> Path | None:

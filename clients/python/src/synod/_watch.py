@@ -1,9 +1,11 @@
 """Watches that continue at another node, and the copy of keys that `follow` keeps with one."""
 
+import contextlib
 import math
 import time
 import warnings
 from collections import deque
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from ._channel import OVERRUN, backlog_of
@@ -35,43 +37,58 @@ class Emptying(Event):
 
 
 class Stream:
-    """The answers to a watch, from one node at a time."""
+    """The events of a watch, from one node at a time."""
 
-    def __init__(self, transport: Transport, query: str, wants_emptied: bool) -> None:
+    def __init__(self, transport: Transport, query: str, after: int | None, initial: bool, wants_emptied: bool) -> None:
         self._transport = transport
+        self._query = query
+        self._after = after
+        self._needs_initial = initial
         self._wants_emptied = wants_emptied
-        self._path = "/v1/watch?" + query
         self._reply: Reply | None = None
         self._opens_at = 0.0
+        self._present: dict[str, Change] = {}  # the initial keys that the current node has sent so far
+        self._ready: deque[Event] = deque()
+        self._held: Event | None = None  # waits until it is known whether its write has another event
+        self._write_end = 0  # the last revision of the latest write that has several
 
-    @property
-    def is_open(self) -> bool:
-        if self._reply and not self._reply.channel.is_own():  # a forked child would take events away from its parent
+    def must_open(self) -> bool:
+        # A forked child would take events away from its parent.
+        return not self._ready and not (self._reply and self._reply.channel.is_own())
+
+    def close(self) -> None:
+        if reply := self._reply:
             self._reply = None
-        return self._reply is not None
+            reply.channel.end(reply.call)
 
-    async def open(self, position: str, deadline: float | None) -> None:
+    async def _open(self, deadline: float | None = None) -> None:
         """The stream stays closed if no node can serve it now."""
+        self.close()
+        self._present = {}
         if (pause := self._opens_at - time.monotonic()) > 0:
             await self._transport.closed.wait(pause)
         self._opens_at = time.monotonic() + PAUSE
 
-        path = (self._path + position).encode()
-        request = Request(GET, path, lane=WATCHES, deadline=deadline, wants_emptied=self._wants_emptied)
-        try:
+        path = "/v1/watch?" + self._query + ("" if self._after is None else "&after=" + escape(str(self._after)))
+        path += "&initial" if self._needs_initial else ""
+        request = Request(GET, path.encode(), lane=WATCHES, deadline=deadline, wants_emptied=self._wants_emptied)
+        with self._despite_outage():
             self._reply = await self._transport.send_now(request)
+
+    @contextlib.contextmanager
+    def _despite_outage(self) -> Iterator[None]:
+        try:
+            yield
         except NotDoneError as error:
             if not (isinstance(error, UnavailableError) or self._transport.closed.is_set()):
                 raise
 
-    async def next(self, until: float) -> bytes | None:
-        """The next events. None: the stream has closed, or no event has arrived in time."""
-        if not (reply := self._reply):
+    async def _receive(self, until: float) -> bytes | None:
+        if not (reply := self._reply) or not reply.channel.is_own():
             return None
         call, channel = reply.call, reply.channel
         if not call.answers:
             await channel.wait(call, until)
-
         if not (call.answers or call.failure):
             return None
 
@@ -86,53 +103,9 @@ class Stream:
             self._transport.report(UnavailableError("watch_ended", result.message))
         return None
 
-    def close(self) -> None:
-        if reply := self._reply:
-            self._reply = None
-            reply.channel.end(reply.call)
-
-
-class Watch:
-    def __init__(
-        self,
-        transport: Transport,
-        key: str | bytes,
-        is_prefix: bool,
-        after: int | None,
-        initial: bool,
-        wants_emptied: bool = False,
-    ) -> None:
-        if is_prefix and isinstance(is_prefix, str | bytes) and not key:
-            warnings.warn("this watches every key: prefix is True or False, and the key is the prefix", stacklevel=3)
-        self._closed = transport.closed
-        self._stream = Stream(transport, f"{'prefix' if is_prefix else 'key'}={escape(key)}", wants_emptied)
-        self._after = after
-        self._needs_initial = initial
-        self._present: dict[str, Change] = {}  # the initial keys that the current stream has sent so far
-        self._ready: deque[Event] = deque()
-        self._held: Event | None = None  # waits until it is known whether its write has another event
-        self._write_end = 0  # the last revision of the latest write that has several
-
-    async def next(self) -> Event | None:
-        """None: the client is closed."""
-        while not self._closed.is_set():
-            if self.must_open():
-                await self.open()
-            elif event := await self.read(math.inf):
-                return event
-        return None
-
-    def must_open(self) -> bool:
-        return not self._ready and not self._stream.is_open
-
-    async def open(self, deadline: float | None = None) -> None:
-        self._present = {}
-        position = "" if self._after is None else "&after=" + escape(str(self._after))
-        await self._stream.open(position + ("&initial" if self._needs_initial else ""), deadline)
-
-    async def read(self, until: float) -> Event | None:
-        """The next event of the current stream. None means the same as in `Stream.next`."""
-        while not self._ready and (body := await self._stream.next(until)) is not None:
+    async def _read(self, until: float) -> Event | None:
+        """None: the stream has closed, or no event has arrived in time."""
+        while not self._ready and (body := await self._receive(until)) is not None:
             for kind, revision, last_revision, changes, ranges in events_of(body):
                 if kind == INITIAL:
                     self._collect(changes)
@@ -147,9 +120,6 @@ class Watch:
                     event = Emptying(revision, changes, ranges=tuple(ranges)) if ranges else Event(revision, changes)
                     self._advance(event, last_revision, is_change=kind == CHANGE)
         return self._ready.popleft() if self._ready else None
-
-    def close(self) -> None:
-        self._stream.close()
 
     def _advance(self, event: Event, last_revision: int, is_change: bool) -> None:
         if self._held and (is_change or event.revision >= self._write_end):
@@ -171,12 +141,28 @@ class Watch:
                 self._present[change.key] = change
 
 
-class Follower:
+class Watch(Stream):
+    def __init__(self, transport: Transport, key: str | bytes, prefix: bool, after: int | None, initial: bool) -> None:
+        if prefix and isinstance(prefix, str | bytes) and not key:
+            warnings.warn("this watches every key: prefix is True or False, and the key is the prefix", stacklevel=3)
+        query = f"{'prefix' if prefix else 'key'}={escape(key)}"
+        super().__init__(transport, query, after, initial, wants_emptied=False)
+
+    async def next(self) -> Event | None:
+        """None: the client is closed."""
+        while not self._transport.closed.is_set():
+            if self.must_open():
+                await self._open()
+            elif event := await self._read(math.inf):
+                return event
+        return None
+
+
+class Follower(Stream):
     def __init__(self, transport: Transport, prefix: str | bytes, allows_stale: bool) -> None:
-        self._transport = transport
-        self._allows_stale = allows_stale  # until the first copy
+        super().__init__(transport, "prefix=" + escape(prefix), after=None, initial=True, wants_emptied=True)
         self._prefix = prefix
-        self._watch = self._new_watch()
+        self._allows_stale = allows_stale  # until the first copy
         self._values: dict[str, str] = {}
         self._collections: dict[str, str] = {}
         self._revision = 0
@@ -188,67 +174,61 @@ class Follower:
         while not self._transport.closed.is_set():
             if self._has_news:
                 self._has_news = False
+                self._allows_stale = False
                 return Snapshot(self._values, self._revision, self._collections)
+
             if self._allows_stale:
-                if (snapshot := await self._begin_or_read_stale()) is not None:
-                    return snapshot
-                continue
-            if self.must_open():
-                await self._open()
-                continue
-            if not (event := await self._watch.read(0)):
-                event = await self._watch.read(math.inf)
-                self._caught_up = time.monotonic()
-            if event:
-                self._apply(event)
-                if time.monotonic() - self._caught_up > LAG_MAX:
-                    await self._catch_up()
+                with self._despite_outage():
+                    if not await self._begins_in_time():
+                        return await self._read_stale()
+            elif self.must_open():
+                await self._reopen()
+            else:
+                await self._follow()
         return None
 
-    def must_open(self) -> bool:
-        return self._allows_stale or self._watch.must_open()
-
-    def close(self) -> None:
-        self._watch.close()
-
-    def _new_watch(self) -> Watch:
-        return Watch(self._transport, self._prefix, is_prefix=True, after=None, initial=True, wants_emptied=True)
-
-    async def _open(self) -> None:
-        try:
-            await self._watch.open()
-        except CompactedError:
-            self._watch = self._new_watch()
-        self._caught_up = time.monotonic()
-
-    async def _begin_or_read_stale(self) -> Snapshot | None:
-        """Gives the watch one attempt timeout for the first copy. After that, it returns what a node has by itself."""
+    async def _begins_in_time(self) -> bool:
         until = time.monotonic() + self._transport.settings.attempt_timeout
-        while time.monotonic() < until and not self._transport.closed.is_set():
-            if self._watch.must_open():
-                await self._watch.open(until)
-            elif event := await self._watch.read(until):
+        while not self._has_news and time.monotonic() < until and not self._transport.closed.is_set():
+            if self.must_open():
+                await self._open(until)
+            elif event := await self._read(until):
                 self._apply(event)
                 self._caught_up = time.monotonic()
-                self._allows_stale = False
-                return None
+        return self._has_news
 
+    async def _read_stale(self) -> Snapshot:
         listing = Listing(self._transport, self._prefix, None, None, is_stale=True)
         entries: list[Entry] = []
-        try:
-            while page := await listing.next_page():
-                entries += page
-        except NotDoneError as error:
-            if isinstance(error, UnavailableError) or self._transport.closed.is_set():
-                return None
-            raise
+        while page := await listing.next_page():
+            entries += page
+
         self._allows_stale = False
         collections = {entry.key: entry.type for entry in entries if entry.type != "string"}
         return Snapshot({entry.key: entry.value for entry in entries}, listing.revision, collections, is_stale=True)
 
+    async def _reopen(self) -> None:
+        try:
+            await self._open()
+        except CompactedError:
+            self._after = None
+            self._needs_initial = True
+            self._held = None
+            self._write_end = 0
+        self._caught_up = time.monotonic()
+
+    async def _follow(self) -> None:
+        if not (event := await self._read(0)):
+            event = await self._read(math.inf)
+            self._caught_up = time.monotonic()
+        if event:
+            self._apply(event)
+            if time.monotonic() - self._caught_up > LAG_MAX:
+                await self._catch_up()
+
     async def _catch_up(self) -> None:
         until = time.monotonic() + SKIPPING_MAX
-        while event := await self._watch.read(0):
+        while event := await self._read(0):
             self._apply(event)
             if self._has_news and time.monotonic() > until:
                 return

@@ -8,7 +8,6 @@ from typing import cast
 
 from .._channel import ENDED, READ_BYTES, Call, Channel, Failure
 from .._dial import Link
-from ._flag import wake
 
 
 class TaskChannel(Channel, asyncio.BufferedProtocol):
@@ -80,8 +79,8 @@ class TaskChannel(Channel, asyncio.BufferedProtocol):
 
     def _wake(self, call: Call) -> None:
         call.until = math.inf
-        if call.waiter:
-            wake(call.waiter)
+        if call.waiter and not call.waiter.done():
+            call.waiter.set_result(None)
 
     def _disconnect(self) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed

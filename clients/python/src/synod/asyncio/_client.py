@@ -1,18 +1,16 @@
 """The asyncio client. It awaits the same coroutines as the blocking client, as `synod/_runtime.py` explains."""
 
 import contextlib
-import ssl
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Sequence
+import functools
+from collections.abc import AsyncGenerator, Coroutine, Generator
 from typing import Any, Self
 
 from .._data import Entry, Event, Snapshot
-from .._errors import LockHeldError, SynodError
+from .._errors import LockHeldError
 from .._keys import Keys, Listing
 from .._lease import BaseLease, BaseLock
 from .._lock import Claim
 from .._renewals import new_lease
-from .._settings import Settings
-from .._transport import Transport
 from .._watch import Follower, Watch
 from ._gets import Gets
 from ._items import Entries, Items, async_generator_function
@@ -33,29 +31,14 @@ class Client(Keys):
     A client belongs to the event loop of its first call. Close it before that loop ends.
     """
 
-    def __init__(
-        self,
-        urls: str | Sequence[str] | None = None,
-        *,
-        secret: str | None = None,
-        tls: ssl.SSLContext | None = None,
-        timeout: float = 10,
-        attempt_timeout: float = 2,
-        on_retry: Callable[[SynodError], None] | None = None,
-        calls_max: int = 64,
-        turn_timeout: float | None = None,
-        cluster_id: str | None = None,
-    ) -> None:
-        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout, cluster_id)
-        super().__init__(Transport(settings, TaskRuntime))
-        self._gets = Gets(self._transport)
+    _runtime_class = TaskRuntime
+
+    @functools.cached_property
+    def _gets(self) -> Gets:
+        return Gets(self._transport)
 
     async def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
-        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
-
-        With `stale`, a node answers from its own copy. That works without a majority, but the result may be old.
-        It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
-        """
+        """As `synod.Client.get`. The gets of one iteration of the event loop share a request."""
         is_shared = key and at is None and not stale
         return await (self._gets.get(key) if is_shared else super().get(key, at=at, stale=stale))
 

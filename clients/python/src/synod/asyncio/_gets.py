@@ -6,7 +6,6 @@ answer then sends a request of its own, and so has its own retries and errors.
 
 import asyncio
 import contextlib
-import time
 
 from .._codec import POST, encode_json, text
 from .._data import Entry, Json, field, text_of, to_bytes
@@ -19,9 +18,7 @@ KEYS_MAX = 64
 KEY_LENGTH_MAX = 256
 # A longer value delays the other gets, and is cheaper as plain bytes than in JSON.
 VALUE_BYTES_MAX = 1 << 14
-# If more keys than this cannot share, no get tries it for a while.
 UNSHARED_KEYS_MAX = 1024
-SUSPENSION_SECONDS = 10.0
 
 
 class Batch:
@@ -37,11 +34,10 @@ class Gets:
         self._transport = transport
         self._batch: Batch | None = None  # that still takes gets
         self._unshared: set[str | bytes] = set()  # the keys that were refused or large at their last get
-        self._suspended_until = 0.0
 
     async def get(self, key: str | bytes) -> Entry | None:
         data = to_bytes(key)
-        if len(data) > KEY_LENGTH_MAX or key in self._unshared or time.monotonic() < self._suspended_until:
+        if len(data) > KEY_LENGTH_MAX or key in self._unshared:
             return await self._get_alone(key, None)
 
         if not (batch := self._batch) or len(batch.keys) == KEYS_MAX:
@@ -94,10 +90,9 @@ class Gets:
         return found[0] if found else None
 
     def _exclude(self, key: str | bytes) -> None:
+        if len(self._unshared) == UNSHARED_KEYS_MAX:
+            self._unshared.pop()
         self._unshared.add(key)
-        if len(self._unshared) > UNSHARED_KEYS_MAX:
-            self._unshared.clear()
-            self._suspended_until = time.monotonic() + SUSPENSION_SECONDS
 
 
 def is_large(value: str) -> bool:

@@ -11,7 +11,18 @@ from .._channel import LEFT
 from .._dial import Link
 from .._runtime import CLEANUP_SECONDS_MAX, Job
 from ._channel import TaskChannel
-from ._flag import TaskFlag
+
+
+class TaskFlag:
+    def __init__(self) -> None:
+        self._event = asyncio.Event()
+        self.set = self._event.set
+        self.is_set = self._event.is_set
+
+    async def wait(self, timeout: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None if timeout == math.inf else timeout):
+                await self._event.wait()
 
 
 class TaskRuntime:
