@@ -181,10 +181,10 @@ async def test_follow_is_cancelled_at_any_moment():
 
 @in_loop
 async def test_lock_waits_take_no_turns():
-    with scripted({"/v1/keys/": done()}) as (url, seen):
-        async with Client(url, turn_timeout=0.5) as client:
+    with scripted({"/v1/keys/": done(), "/v1/leases": done()}) as (url, seen):
+        async with Client(url, turn_timeout=5) as client:
             waiters = [asyncio.create_task(client.lock("k", wait=3600)) for _ in range(64)]
-            await until(lambda: seen)
+            await until(lambda: len(seen) == 2 * 64)
             assert await client.put("k", "") == 1
             assert not any(it.done() for it in waiters)
             await asyncio.gather(*map(cancel, waiters))
@@ -361,12 +361,12 @@ def test_iterators_come_from_async_generator_functions():
 @in_loop
 async def test_waiters_leave_a_busy_client(cluster, end):
     cluster.write({"op": "put", "key": f"lock/{end}", "value": ""})
-    wait = 1 if end == "timeout" else 600
+    wait = 5 if end == "timeout" else 600
     async with Client(cluster.urls(), calls_max=1, attempt_timeout=20) as client:
-        client._transport._turns.enter("an ordinary call that never ends", 1)
         waiters = [asyncio.create_task(client.lock(end, ttl=600, wait=wait)) for _ in range(40)]
+        await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40)
+        client._transport._turns.enter("an ordinary call that never ends", 1)
         if end == "cancel":
-            await until(lambda: len(cluster.read(f"lock-queue/{end}/")) == 40)
             await asyncio.gather(*map(cancel, waiters))
         errors = await asyncio.gather(*waiters, return_exceptions=True)
         assert {type(it) for it in errors} == {asyncio.CancelledError if end == "cancel" else synod.LockHeldError}
@@ -404,6 +404,20 @@ async def test_close_ends_a_stuck_write():
             await asyncio.wait_for(client.close(), 20)
             with pytest.raises(synod.UnknownOutcomeError, match="closed"):
                 await write
+
+
+@in_loop
+async def test_cancelled_calls_leave_no_backlog(monkeypatch):
+    monkeypatch.setattr("synod._retry.SILENCE_MIN", PATIENCE)
+    is_over = threading.Event()
+    with scripted(lambda _: is_over.wait(PATIENCE) and None) as (url, seen):
+        async with Client(url, timeout=55, attempt_timeout=55) as client:
+            for _ in range(50):
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(client.put("k", b"x" * 1_000_000), 0.02)
+                assert sum(it.unsent_bytes() for it in client._transport.lanes._channels) < 3_000_000
+        is_over.set()
+    assert len(seen.upgrades) > 1
 
 
 @in_loop

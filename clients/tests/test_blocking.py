@@ -266,6 +266,24 @@ def test_follow_yields_revisions_that_arrive_together(monkeypatch):
         assert [next(copies).revision for _ in range(3)] == [1, 2, 3]
 
 
+def test_large_changes_do_not_make_a_consumer_slow(monkeypatch):
+    monkeypatch.setattr("synod._channel.LAG_MAX", PATIENCE)
+    changes = [event("change", 2, k="x" * 2_000_000), event("change", 3), event("change", 4)]
+    answers = b"".join(frame(ANSWER, 1, (200).to_bytes(2) + bytes(8) + it.body, 1) for it in changes)
+    with scripted(answers) as (url, seen), synod.Client(url, attempt_timeout=20) as client:
+        assert [it.revision for it in itertools.islice(client.watch("k", after=1), 3)] == [2, 3, 4]
+    assert len(seen) == 1
+
+
+def test_pages_of_a_stale_list_show_one_revision(client):
+    keys = [f"stale/{number:04}" for number in range(1010)]
+    client.txn(then=[synod.Op.put(key, "") for key in keys])
+    entries = client.list("stale/", stale=True)
+    first = next(entries)
+    client.delete(keys[-1])
+    assert [(it.key, it.revision) for it in entries] == [(key, first.revision) for key in keys[1:]]
+
+
 def test_wrong_arguments(client):
     for cause, call in [
         ("SSLContext", lambda: synod.Client("https://127.0.0.1", tls=False)),

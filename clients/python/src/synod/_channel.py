@@ -21,6 +21,8 @@ SMALL_BYTES_MAX = 1 << 13
 READ_BYTES = 1 << 17
 # A watch with more unread changes is cancelled, and later resumes. Its node would otherwise stop the other watches too.
 UNREAD_BYTES_MAX = 1 << 20
+# Changes that arrive within these seconds do not make a consumer slow.
+LAG_MAX = 0.1
 # A connection that has just answered is not worth a system call.
 UNCHECKED_SECONDS = 0.001
 
@@ -43,7 +45,7 @@ OVERRUN = Failure("busy", "the watch has too many unread changes")
 
 
 class Call:
-    __slots__ = ("answers", "failure", "id", "is_cleanup", "patience", "read", "received", "until", "waiter")
+    __slots__ = ("answers", "behind_since", "failure", "id", "is_cleanup", "patience", "read", "received", "until", "waiter")
 
     def __init__(self, patience: float = math.inf, is_cleanup: bool = False) -> None:
         self.patience = patience
@@ -57,6 +59,7 @@ class Call:
         # The bytes of a watch's changes. Each counter has one writer, so threads need no mutex.
         self.received = 0
         self.read = 0
+        self.behind_since = 0.0
         # These two belong to `Channel.wait`.
         self.waiter: Any = None
         self.until = math.inf
@@ -93,6 +96,9 @@ class Channel(ABC):
     @abstractmethod
     async def wait(self, call: Call, until: float) -> None:
         """Returns when the call has an answer or a failure, or at `until`. If that has passed, it only reads once."""
+
+    @abstractmethod
+    def unsent_bytes(self) -> int: ...
 
     @abstractmethod
     def _write(self, data: bytes) -> None:
@@ -230,9 +236,11 @@ class Channel(ABC):
 
         if not has_more:
             self._calls.pop(request_id, None)
-        elif call.received - call.read > UNREAD_BYTES_MAX:
-            return self._abort(call, OVERRUN)
         else:
+            if not call.answers:
+                call.behind_since = self.heard
+            elif call.received - call.read > UNREAD_BYTES_MAX and self.heard - call.behind_since > LAG_MAX:
+                return self._abort(call, OVERRUN)
             call.received += backlog_of(body)
 
         status, log_time = ANSWER_HEAD.unpack_from(head, HEADER.size)

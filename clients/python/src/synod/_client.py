@@ -70,8 +70,7 @@ class Client(BaseClient):
         It reads each page when the loop needs it. Later pages come from the nodes' history, so a long list can raise
         `CompactedError` if many keys change meanwhile. Use `delete_prefix` instead of deleting inside the loop.
 
-        With `keys_only`, an entry has only its key and revision. `stale` is as for `get`, and the pages of such a list
-        may show different revisions.
+        With `keys_only`, an entry has only its key and revision. `stale` is as for `get`.
         """
         listing = Listing(self._transport, prefix, limit, at, keys_only, stale)
         while page := run(listing.next_page()):

@@ -7,14 +7,13 @@ from . import _data as data
 from ._base import BaseClient
 from ._codec import DELETE, GET, POST, PUT, encode_json, item_of, page_of
 from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape, to_bytes
-from ._errors import NotDoneError, UnknownOutcomeError
+from ._errors import NotDoneError
 from ._transport import Request, Transport
 
 KEYS = b"/v1/keys/"
 # The first page of a list is short, because many loops end early.
 FIRST_PAGE_KEYS = 1000
 PAGE_KEYS = 10_000
-KEY_WRITES = ("put", "delete", "expire", "incr", "append")
 
 
 class Keys(BaseClient):
@@ -95,22 +94,11 @@ class Keys(BaseClient):
 
 
 async def transact(transport: Transport, body: Json) -> Json:
-    reply = (await transport.send(Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True))).json()
-    raise_failed_write(body, reply)
-    return reply
+    return (await transport.send(Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True))).json()
 
 
 async def act(transport: Transport, op: Op) -> Answer:
     return data.answer_of((await transact(transport, {"then": [op.json]}))["answers"][0])
-
-
-def raise_failed_write(body: Json, reply: Json) -> None:
-    # A cluster of protocol version 8 reports a lone failed write with status 200. Anything else promises no rollback.
-    branch = "then" if reply["held"] else "else"
-    for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
-        if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
-            kind = NotDoneError if len(reply["answers"]) == 1 else UnknownOutcomeError
-            raise kind(answer["error"], f"{branch}[{index}] ({action['op']}) failed")
 
 
 def path_of_put(ttl: float | None, lease: str | None, version: str | None) -> bytes:
@@ -172,7 +160,7 @@ class Listing:
         self._transport = transport
         self._path = path_of_prefix(prefix, *read_options(at, is_stale), *(["keys_only"] if keys_only else []))
         self._keys_only = keys_only
-        self._pins_revision = at is None and not is_stale  # a stale read cannot name a revision
+        self._pins_revision = at is None
         self._left = math.inf if limit is None else data.whole_number("limit", limit, 1)
         self._start: bytes | None = b""  # None: the last page was read
 
@@ -185,8 +173,7 @@ class Listing:
                 path += "&start=" + escape(self._start) + (f"&at={self.revision}" if self._pins_revision else "")
 
             reply = await self._transport.send(Request(GET, path.encode()))
-            entries, revision, following = page_of(reply.body, self._keys_only)
-            self.revision = self.revision if self._start else revision
+            entries, self.revision, following = page_of(reply.body, self._keys_only)
             self._start = following or None
             self._left -= len(entries)
         return entries

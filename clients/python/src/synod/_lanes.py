@@ -136,15 +136,15 @@ class Lanes:
             await self._adopt(shared, lane, node, result)
         else:
             shared.errors[node] = result
-            if isinstance(result, UnavailableError) and result.code != "timeout":
+            if isinstance(result, UnavailableError) and result.code != "timeout" and lane != LARGE_CALLS:
                 self._borrow(shared, lane, node)
         if not shared.channel:
             self._move_on(node, [lane])
 
     def _borrow(self, shared: Dial, lane: int, node: int) -> None:
-        """A node that accepts no more connections still serves those that it has."""
+        """A node that accepts no more connections still serves those that it has. Large calls never share one."""
         with self._mutex:
-            if channel := next(filter(None, (self.find(other, node) for other in LANES)), None):
+            if channel := next(filter(None, (self.find(other, node) for other in (CALLS, WATCHES, LOCKS))), None):
                 shared.channel = self._places[lane, node] = channel
 
     async def _adopt(self, shared: Dial, lane: int, node: int, link: Link) -> None:

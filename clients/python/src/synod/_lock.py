@@ -9,7 +9,7 @@ from ._data import Json, field, text_of, to_bytes, whole_number
 from ._errors import LockHeldError, NotDoneError, UnavailableError
 from ._lanes import LOCKS
 from ._lease import Hold, clean_up
-from ._renewals import RENEW_AFTER, attempt_timeout, grant, keep, post
+from ._renewals import RENEW_AFTER, attempt_timeout, grant, keep, send_renewal
 from ._runtime import CLEANUP_SECONDS_MAX
 from ._transport import Request, Transport
 
@@ -63,7 +63,8 @@ class Claim:
     async def _ask(self, is_strict: bool) -> Hold | None:
         transport = self._transport
         if not self._lease:
-            reply = await grant(transport, f"lock/{self._name}/", self._ttl, self._deadline())
+            deadline = self._deadline() if math.isfinite(self._until) else None
+            reply = await grant(transport, f"lock/{self._name}/", self._ttl, deadline)
             self._lease = text_of(reply.json(), "id")
 
         request = Request(POST, b"/v1/locks/", to_bytes(self._name), lane=LOCKS, deadline=self._deadline())
@@ -81,7 +82,7 @@ class Claim:
 
         # The TTL counts from when the request was sent, so after a long wait the lock would arrive nearly lost.
         if time.monotonic() - reply.sent > RENEW_AFTER * self._ttl:
-            reply = await post(transport, b"/v1/renewals", {"holds": [answer["hold"]]}, self._ttl, self._deadline())
+            reply = await send_renewal(transport, [answer["hold"]], self._ttl, self._deadline())
             if reply.json()["lost"]:
                 raise UnavailableError("lock_lost", "the lock was lost as soon as it was granted")
         return Hold(transport, self._lease, answer, self._ttl, reply.sent, is_strict)

@@ -26,20 +26,23 @@ def attempt_timeout(transport: Transport, ttl: float) -> float:
     return min(transport.settings.attempt_timeout, ATTEMPT * ttl)
 
 
-async def post(transport: Transport, path: bytes, fields: Json, ttl: float, deadline: float) -> Reply:
-    request = Request(POST, path, body=encode_json(fields).encode(), lane=LOCKS)
-    request.deadline = min(deadline, time.monotonic() + transport.settings.timeout)
-    request.attempt_timeout = attempt_timeout(transport, ttl)
-    return await transport.send_now(request)
+def post(transport: Transport, path: bytes, fields: Json, ttl: float, deadline: float | None) -> Request:
+    body = encode_json(fields).encode()
+    return Request(POST, path, body=body, lane=LOCKS, deadline=deadline, attempt_timeout=attempt_timeout(transport, ttl))
 
 
-async def grant(transport: Transport, prefix: str, ttl: float, deadline: float) -> Reply:
+async def grant(transport: Transport, prefix: str, ttl: float, deadline: float | None) -> Reply:
     # A repeat makes a new lease, so the reply's `sent` is right for it. The unused one has no keys, and expires.
-    return await post(transport, b"/v1/leases", {"ttl_ms": milliseconds(ttl), **field("prefix", prefix)}, ttl, deadline)
+    fields = {"ttl_ms": milliseconds(ttl), **field("prefix", prefix)}
+    return await transport.send(post(transport, b"/v1/leases", fields, ttl, deadline))
+
+
+async def send_renewal(transport: Transport, holds: list[str], ttl: float, deadline: float) -> Reply:
+    return await transport.send_now(post(transport, b"/v1/renewals", {"holds": holds}, ttl, deadline))
 
 
 async def new_lease(transport: Transport, prefix: str, ttl: float) -> Hold:
-    reply = await grant(transport, prefix, ttl, math.inf)
+    reply = await grant(transport, prefix, ttl, None)
     return keep(transport, Hold(transport, text_of(reply.json(), "id"), reply.json(), ttl, reply.sent))
 
 
@@ -88,18 +91,15 @@ async def next_round(transport: Transport, size: int, pause: float) -> list[Hold
 async def renew(transport: Transport, holds: list[Hold]) -> None:
     """Keeps trying through an outage, while any of the holds lasts."""
     while holds := [hold for hold in holds if hold.left() > 0]:
-        fields = {"holds": [hold.grant["hold"] for hold in holds]}
-        deadline = time.monotonic() + min(hold.left() for hold in holds)
+        names = [hold.grant["hold"] for hold in holds]
+        deadline = time.monotonic() + min(transport.settings.timeout, *(hold.left() for hold in holds))
         try:
-            reply = await post(transport, b"/v1/renewals", fields, min(hold.ttl for hold in holds), deadline)
+            reply = await send_renewal(transport, names, min(hold.ttl for hold in holds), deadline)
         except UnavailableError:
             continue
         except SynodError:
-            if len(holds) > 1:  # the refusal may concern only one of them
-                await renew(transport, holds[::2])
-                await renew(transport, holds[1::2])
-            elif not transport.closed.is_set():
-                holds[0].on_lost()
+            for hold in [] if transport.closed.is_set() else holds:
+                hold.on_lost()
             return
 
         for index in reply.json()["lost"]:

@@ -71,6 +71,9 @@ class ThreadChannel(Channel):
             self._leave(call)
             raise
 
+    def unsent_bytes(self) -> int:
+        return len(self._unsent) + sum(map(len, self._outbox.copy()))
+
     def _enter(self, call: Call) -> bool:
         """Makes the caller the reader or a sleeper. Returns whether it must wait."""
         with self._mutex:

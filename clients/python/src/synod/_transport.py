@@ -24,6 +24,8 @@ LARGE_BYTES = 1 << 16
 # The last part of a write's time, which is kept for settling it.
 SETTLING = 0.25
 WAIT_MS_MAX = 10**12
+# Cancelled calls give back their turns, but their frames stay. A channel with such a backlog is left.
+UNSENT_BYTES_MAX = 1 << 20
 # These failures concern one call, so the other calls of its channel stay.
 OWN_FAILURES = ("busy", "compacted", "stale_name", "never_ran")
 
@@ -223,6 +225,9 @@ class Transport:
         writer = take_writer(writers) if request.once else None
         try:
             while not self._is_ended(request) and (now := time.monotonic()) < deadline:
+                if state.may_have_run and now >= closing:  # also if that time has begun during a pause
+                    state = state._replace(settles=True)
+
                 # A settle would defeat a large write that is still on its way for the first time.
                 leaves_time = writer and now < closing and (state.may_have_run or len(request.body) <= SMALL_BYTES_MAX)
                 end = closing if leaves_time and not state.settles else deadline
@@ -329,7 +334,8 @@ class Transport:
         except BaseException:
             silence = 0 if channel.unanswered_since is None else time.monotonic() - channel.unanswered_since
             error = UnavailableError("canceled", "the call was cancelled")
-            if next_step(state, Result(error, is_cancelled=True, silence=silence)).leaves:
+            step = next_step(state, Result(error, is_cancelled=True, silence=silence))
+            if step.leaves or channel.unsent_bytes() > UNSENT_BYTES_MAX:
                 self.lanes.leave(channel, has_timed_out=False)
             raise
 

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from ._channel import OVERRUN, backlog_of
+from ._channel import LAG_MAX, OVERRUN, backlog_of
 from ._codec import CHANGE, GET, INITIAL, PROGRESS, Range, events_of
 from ._data import Change, Entry, Event, Snapshot, escape, to_bytes
 from ._errors import CompactedError, NotDoneError, UnavailableError
@@ -18,9 +18,6 @@ from ._transport import Reply, Request, Transport
 
 # The least seconds between two streams of a watch.
 PAUSE = 0.2
-# `follow` skips copies only once its consumer has been behind for so many seconds, because revisions that arrive
-# together do not make a consumer slow.
-LAG_MAX = 0.1
 # `follow` yields a copy after skipping for so many seconds, even if further changes have arrived.
 SKIPPING_MAX = 1.0
 
@@ -178,7 +175,7 @@ class Follower(Stream):
                 return Snapshot(self._values, self._revision, self._collections)
 
             if self._allows_stale:
-                with self._despite_outage():
+                with contextlib.suppress(CompactedError), self._despite_outage():
                     if not await self._begins_in_time():
                         return await self._read_stale()
             elif self.must_open():

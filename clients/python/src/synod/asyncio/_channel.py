@@ -40,6 +40,9 @@ class TaskChannel(Channel, asyncio.BufferedProtocol):
         call.waiter = self._loop.create_future()
         await call.waiter
 
+    def unsent_bytes(self) -> int:
+        return self._transport.get_write_buffer_size() if self._transport and not self.failure else 0
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
