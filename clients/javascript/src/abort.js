@@ -1,4 +1,4 @@
-// Waits that a signal ends. All calls share one listener on a signal, because Node.js warns about more than ten.
+// Waits that a signal ends. All calls share one listener on a signal, because adding one walks through all others.
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const subscriptions = new WeakMap();

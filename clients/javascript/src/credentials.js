@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
  * @typedef {object} Identity The credentials at one time.
  * @property {Record<string, string>} files The contents, by the name of the variable.
  * @property {string} secret
- * @property {import('node:https').RequestOptions | undefined} tls
+ * @property {import('node:tls').ConnectionOptions | undefined} tls
  */
 
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '[::1]'];

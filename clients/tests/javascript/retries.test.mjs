@@ -16,7 +16,7 @@ const KINDS = {
 function resultOf(kind, code, end, silenceMs = 0) {
   const error = new KINDS[kind](code, '');
   const isLate = end === 'late';
-  const isClosing = isLate || end === 'closing';
+  const isClosing = end === 'closing';
   return { error, isLate, isClosing, isCancelled: end === 'cancelled', silenceMs: Number(silenceMs) };
 }
 
