@@ -84,6 +84,7 @@ export class Channel {
   began = performance.now();
   /** It is empty until the channel has opened. */
   cluster = '';
+  hasLeader = false;
   /** It is retired or closed, so its lane needs another. */
   isSpent = false;
   /** The cluster's log time minus `performance.now()`. */
@@ -135,6 +136,7 @@ export class Channel {
     }
 
     this.cluster = result.cluster;
+    this.hasLeader = result.isLeader;
     this.logOffset = result.logTime - this.#hear();
     this.#socket = result.socket.setNoDelay().unref();
     this.#socket.on('data', (/** @type {Buffer} */ chunk) => this.#read(chunk));

@@ -15,6 +15,8 @@ export const LANE = { calls: 0, leases: 1, watches: 2, bulk: 3 };
 const CHANNEL_AGE_MS_MIN = 250;
 // After the first answer, the census waits so long for the others, or as long again as that one took.
 const CENSUS_PATIENCE_MS = 250;
+// Once a cluster has won, the census waits so long for its leader.
+const LEADER_PATIENCE_MS = 5;
 
 export class Lanes {
   /** Where the requests of each lane begin. */
@@ -111,18 +113,21 @@ export class Lanes {
     const hasMajority = (/** @type {Channel} */ { cluster }) =>
       cluster !== '' && 2 * channels.filter((other) => other.cluster === cluster).length > channels.length;
 
-    const opened = dials.map(async ({ refusal }) => (await refusal) && Promise.reject());
-    await Promise.any(opened).catch(() => {});
+    await untilOne(dials, ({ cluster }) => cluster !== '');
+    const patienceMs = Math.max(CENSUS_PATIENCE_MS, performance.now() - channels[0].began);
+    await wait(patienceMs, undefined, untilOne(dials, hasMajority));
+    await wait(LEADER_PATIENCE_MS, undefined, untilOne(dials, (channel) => channel.hasLeader && hasMajority(channel)));
 
-    // The first URL is preferred, so the census waits for it even beside a majority.
-    const won = opened.map((opening) => opening.then(() => channels.some(hasMajority) || Promise.reject()));
-    const decided = Promise.allSettled([opened[0], Promise.any(won)]);
-    await wait(Math.max(CENSUS_PATIENCE_MS, performance.now() - channels[0].began), undefined, decided);
-
-    const chosen = channels.find(split(dials) ? hasMajority : ({ cluster }) => cluster !== '');
-    if (chosen) this.nodes.fill(channels.indexOf(chosen));
-    this.#cluster = chosen?.cluster ?? '';
-    for (const other of channels.filter((it) => it !== chosen)) other.close();
+    const winners = channels.filter(split(dials) ? hasMajority : ({ cluster }) => cluster !== '');
+    if (winners.length > 0) {
+      // Calls are cheapest at the leader. Any node serves a watch from its own state, so those need not load the leader.
+      this.#cluster = winners[0].cluster;
+      this.nodes.fill(channels.indexOf(winners.find(({ hasLeader }) => hasLeader) ?? winners[0]));
+      this.nodes[LANE.watches] = channels.indexOf(winners[0]);
+    }
+    for (const [node, channel] of channels.entries()) {
+      if (!this.#cluster || node !== this.nodes[call.lane]) channel.close();
+    }
     return dials;
   }
 
@@ -145,6 +150,15 @@ export class Lanes {
     // Behind a proxy, only a new connection can reach another node.
     if (channel?.isUsable && now - channel.began >= CHANNEL_AGE_MS_MIN) channel.retire();
   }
+}
+
+/**
+ * Waits until a channel passes the test, or all dials have ended.
+ * @type {(dials: Dial[], test: (channel: Channel) => boolean) => Promise<unknown>}
+ */
+function untilOne(dials, test) {
+  const check = () => dials.some(({ channel }) => test(channel)) || Promise.reject();
+  return Promise.any(dials.map(({ refusal }) => refusal.then(check))).catch(() => {});
 }
 
 /** The error if the dials have reached several clusters. @type {(dials: Dial[]) => SynodError | undefined} */

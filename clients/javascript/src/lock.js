@@ -14,6 +14,8 @@ import { RENEW_AFTER } from './renewals.js';
 
 // How long a caller that has given up is kept waiting for the revocation of its place in the queue.
 const WITHDRAWAL_MS_MAX = 1000;
+// An attempt of that revocation at a node nearby. Two pass a silent node, and more would keep the process alive.
+const WITHDRAWAL_ATTEMPT_MS = 500;
 
 /**
  * Asks for a lock with one lease. It throws an `UnavailableError` if that has expired.
@@ -23,6 +25,7 @@ export async function claim(renewals, name, { ttlMs = 10_000, holder = hostname(
   const subject = toBytes(name);
   const fields = encode({ holder, holders, keep_place: waits, wait_ms: waits ? FOREVER_MS : 0 });
   const granted = await grant(renewals, `lock/${name}/`, ttlMs, signal);
+  const roundTripMs = performance.now() - granted.sent;
   const body = toJson({ ...fields, ...encode({ lease: granted.id }) });
   const request = renewals.within(ttlMs, { method: 'POST', path: '/v1/locks/', subject, body, waits, signal });
 
@@ -33,12 +36,12 @@ export async function claim(renewals, name, { ttlMs = 10_000, holder = hostname(
       if (answer.held) return new Lock(renewals, held, answer);
     } catch (error) {
       if (waits && error instanceof UnavailableError && !signal?.aborted) continue;
-      await withdraw(renewals, granted.id);
+      await withdraw(renewals, granted.id, roundTripMs);
       if (!(error instanceof SynodError && error.code === 'no_lease')) throw error;
       throw new UnavailableError(error.code, 'the lease expired during the wait for the lock');
     }
   } while (waits);
-  await withdraw(renewals, granted.id);
+  await withdraw(renewals, granted.id, roundTripMs);
   return undefined;
 }
 
@@ -59,11 +62,13 @@ async function ask(renewals, request, ttlMs) {
 }
 
 /**
- * Revokes a lease, which also defeats a lock request that is still on its way. In an outage, that goes on in the
- * background, or the lease expires.
- * @type {(renewals: Renewals, id: string) => Promise<unknown>}
+ * Revokes a lease, which also defeats a lock request that is still on its way. In an outage, the lease expires instead.
+ * @type {(renewals: Renewals, id: string, roundTripMs: number) => Promise<unknown>}
  */
-function withdraw({ transport }, id) {
-  const revoking = transport.send({ method: 'DELETE', path: '/v1/leases/', subject: toBytes(id), lane: LANE.leases });
+function withdraw({ transport }, id, roundTripMs) {
+  // An attempt may need a new connection with TLS first.
+  const attemptTimeoutMs = WITHDRAWAL_ATTEMPT_MS + Math.min(3 * roundTripMs, transport.settings.attemptTimeoutMs);
+  const options = { subject: toBytes(id), lane: LANE.leases, attemptTimeoutMs, timeoutMs: 2 * attemptTimeoutMs };
+  const revoking = transport.send({ method: 'DELETE', path: '/v1/leases/', ...options });
   return wait(WITHDRAWAL_MS_MAX, undefined, revoking.catch(() => {}));
 }

@@ -68,7 +68,7 @@ function parseUrls(urls) {
 function parseEndpoints(endpoints, tls) {
   return endpoints.split(',').map((text) => {
     const url = URL.parse(`${tls || process.env.SYNOD_TLS_CA ? 'https' : 'http'}://${text.trim()}`);
-    if (url && !/[/?#@]/.test(text)) return url;
+    if (url && /^[^/?#@]+:\d+\s*$/.test(text)) return url;
     throw new TypeError('SYNOD_ENDPOINTS is not a list such as db1:7001,db2:7001');
   });
 }

@@ -8,7 +8,7 @@ import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError, tr
 /** @import { TLSSocket } from 'node:tls' */
 /** @import { Identity } from './credentials.js' */
 /** @import { SynodError } from './errors.js' */
-/** @typedef {{ socket: Socket, cluster: string, logTime: number }} Upgraded */
+/** @typedef {{ socket: Socket, cluster: string, logTime: number, isLeader: boolean }} Upgraded */
 
 // The beginning of a response in plain text.
 const EXPLANATION = /^\w[ -~]{0,300}/;
@@ -44,7 +44,8 @@ export function upgrade(url, { secret, tls }, cluster, signal) {
     request.on('upgrade', ({ headers }, socket) => {
       const cluster = String(headers['synod-cluster'] ?? '');
       const logTime = Number(headers['synod-log-time']);
-      if (cluster && logTime >= 0) return resolve({ socket, cluster, logTime });
+      const isLeader = headers['synod-leader'] === 'true';
+      if (cluster && logTime >= 0) return resolve({ socket, cluster, logTime, isLeader });
       socket.destroy();
       resolve(new UnavailableError('http', `${url.host}: the response to the upgrade is not that of a node`));
     });

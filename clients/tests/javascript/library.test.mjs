@@ -146,7 +146,7 @@ test('a damaged frame ends its channel', async (t) => {
 });
 
 test('a secret file is found after chdir', async (t) => {
-  const url = await node(t, done, 'new');
+  const url = await node(t, done, { secret: 'new' });
   const home = process.cwd();
   const folder = mkdtempSync(`${tmpdir()}/synod-`);
   t.after(() => rmSync(folder, { recursive: true }));
@@ -160,13 +160,36 @@ test('a secret file is found after chdir', async (t) => {
   assert.equal((await client.get('a')).value, 'blue');
 });
 
-test('a lock wait ends in an outage', async (t) => {
+test('a lock wait that ends in an outage lets the process end', { timeout: 30_000 }, async (t) => {
+  const url = await node(t, (call) => call.path === '/v1/leases' && done(call));
+  const program = `
+    const client = new (await import('${LIBRARY}')).Client('${url}', { timeoutMs: 55_000 });
+    await client.lock('a', { signal: AbortSignal.timeout(1000) }).catch(({ name }) => console.log(name));`;
+  assert.match(await outputOf(program), /TimeoutError/);
+});
+
+test('a waiter that gives up passes a silent node', { timeout: 30_000 }, async (t) => {
   const stop = new AbortController();
-  const url = await node(t, (call) => (call.path === '/v1/leases' ? done(call) : stop.abort()));
-  const client = new Client(url, PATIENT);
-  const began = performance.now();
+  const revoked = Promise.withResolvers();
+  const silent = await node(t, (call) => (call.path === '/v1/leases' ? done(call) : stop.abort()));
+  const client = new Client([silent, await node(t, (call) => revoked.resolve(call) ?? done(call))], PATIENT);
   await assert.rejects(client.lock('a', { ttlMs: 3_600_000, signal: stop.signal }), { name: 'AbortError' });
-  assert.ok(performance.now() - began < PATIENT.timeoutMs);
+  assert.deepEqual(await revoked.promise, { method: 'DELETE', path: '/v1/leases/', subject: 'lease', body: '' });
+});
+
+test('calls begin at the leader, and watches at the first URL', async (t) => {
+  const first = await node(t, (call) => (call.path.startsWith('/v1/watch') ? event(EVENT.change, 7) : entry('first')));
+  const client = new Client([first, await node(t, () => entry('leader'), { leads: true })]);
+  assert.equal((await client.get('a')).value, 'leader');
+
+  const events = client.watch('a');
+  assert.equal((await events.next()).value.revision, 7);
+  await events.return();
+});
+
+test('an endpoint needs its port', (t) => {
+  t.mock.property(process, 'env', { SYNOD_ENDPOINTS: '127.0.0.1:7001, 127.0.0.1' });
+  assert.throws(() => new Client(), /SYNOD_ENDPOINTS/);
 });
 
 test('a renewal passes a burst', async (t) => {

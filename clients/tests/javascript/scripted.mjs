@@ -48,7 +48,7 @@ async function serve(frame, socket, answer) {
 }
 
 /** Returns the URL of a node that sends what `answer` returns, as bytes or JSON, and stays silent if that is nothing. */
-export async function node(t, answer = done, secret = undefined) {
+export async function node(t, answer = done, { secret, leads = false } = {}) {
   const server = createServer().on('upgrade', ({ headers }, socket) => {
     t.after(() => socket.destroy());
     socket.on('error', () => {});
@@ -57,7 +57,7 @@ export async function node(t, answer = done, secret = undefined) {
     }
 
     socket.write('HTTP/1.1 101 -\r\nConnection: Upgrade\r\nUpgrade: synod\r\n');
-    socket.write(`Synod-Cluster: ${CLUSTER}\r\nSynod-Log-Time: 1\r\n\r\n`);
+    socket.write(`Synod-Cluster: ${CLUSTER}\r\nSynod-Log-Time: 1\r\nSynod-Leader: ${leads}\r\n\r\n`);
     let input = Buffer.alloc(0);
     socket.on('data', (chunk) => {
       input = Buffer.concat([input, chunk]);
