@@ -77,8 +77,9 @@ def test_size_counts_in_bytes(start, character, shares):
 
 
 def test_gets_leave_a_failed_node(start):
-    with scripted(refusal(503, "no_leader")) as (failed, seen), scripted(entry("alone")) as (url, _):
-        assert start(f"{failed},{url}", SYNOD_CLUSTER_ID=CLUSTER)("gets", "a b") == [ALONE] * 2
+    healthy = {"/v1/txn": answers(2), "/v1/keys/": entry("shared")}
+    with scripted(refusal(503, "no_leader")) as (failed, seen), scripted(healthy) as (url, _):
+        assert start(f"{failed},{url}", SYNOD_CLUSTER_ID=CLUSTER)("gets", "a b") == [SHARED] * 2
     assert len(seen) == 1
 
 

@@ -1,73 +1,66 @@
 // Lets the gets of one iteration of the event loop share a transaction that only reads.
 //
-// It is sent after all of them have begun, so each is linearizable. It has one attempt. Every get that it does not
-// answer then sends a request of its own, and so has its own retries and errors.
+// It is sent after all of them have begun, so each is linearizable. If it is refused, each get sends a request of its
+// own, and so has its own error.
 import { scheduler } from 'node:timers/promises';
 import { onAbort } from './abort.js';
 import { encode, fromJson, textOf, toBytes, toJson, withType } from './data.js';
-import { NotDoneError } from './errors.js';
+import { NotDoneError, isOutage } from './errors.js';
 import { find } from './keys.js';
+import { MISCONFIGURED } from './retry.js';
 
 /** @import { Bytes, Entry, Json } from './data.js' */
-/** @import { Timing, Transport } from './transport.js' */
+/** @import { Transport } from './transport.js' */
 
 const KEYS_MAX = 64;
 // A longer key may be too long for the node, which would refuse the whole transaction.
 const KEY_LENGTH_MAX = 256;
 // A longer value delays the other gets, and is cheaper as plain bytes than in JSON.
 const VALUE_BYTES_MAX = 1 << 14;
-// If more keys than this cannot share, no get tries it for a while.
 const UNSHARED_KEYS_MAX = 1024;
-const SUSPENSION_MS = 10_000;
 
 class Batch {
-  isOpen = true;
-  revision = 0;
-  /** @type {Timing} */
-  timing = { waitedMs: 0 };
-  /** @type {{ action: Json, resolve: (answer?: Json) => void }[]} */
-  #gets = [];
+  /** @type {Json[]} */
+  actions = [];
   #aborted = 0;
   /** @type {AbortController | undefined} */
   #stop;
 
-  /** @param {Transport} transport */
-  constructor(transport) {
-    scheduler.yield().then(() => this.#send(transport)); // the fake timers of a program's tests replace `setImmediate`
+  /**
+   * @param {Transport} transport
+   * @param {Promise<void>} closed No further get joins after this.
+   */
+  constructor(transport, closed) {
+    this.result = closed.then(() => this.#send(transport));
   }
 
   /**
-   * The answer to the action, or undefined if the batch has none.
-   * @type {(action: Json, signal?: AbortSignal) => Promise<Json | undefined>}
+   * The result for a get with a signal. The request ends once all of its gets are aborted.
+   * @type {(signal: AbortSignal) => Promise<Json | undefined>}
    */
-  join(action, signal) {
+  resultUnless(signal) {
     return new Promise((resolve, reject) => {
       const detach = onAbort(signal, () => {
         detach();
-        reject(signal?.reason);
-        if (++this.#aborted === this.#gets.length) this.#stop?.abort();
+        reject(signal.reason);
+        if (++this.#aborted === this.actions.length) this.#stop?.abort();
       });
-      const finish = (/** @type {Json | undefined} */ answer) => {
-        detach();
-        resolve(answer);
-      };
-      this.isOpen = this.#gets.push({ action, resolve: finish }) < KEYS_MAX;
+      this.result.finally(detach).then(resolve, reject);
     });
   }
 
-  /** @param {Transport} transport */
+  /** Undefined: each get must ask for itself. @type {(transport: Transport) => Promise<Json | undefined>} */
   async #send(transport) {
-    this.isOpen = false;
-    let result;
-    if (this.#gets.length - this.#aborted > 1) {
-      this.#stop = new AbortController();
-      const { signal } = this.#stop;
-      const body = toJson({ then: this.#gets.map(({ action }) => action) });
-      const reply = transport.call({ method: 'POST', path: '/v1/txn', body, retries: false, signal }, this.timing);
-      result = await reply.then(fromJson).catch(() => undefined); // each get meets it again, if it concerns that get
+    if (this.actions.length - this.#aborted <= 1) return undefined;
+
+    this.#stop = new AbortController();
+    const body = toJson({ then: this.actions });
+    try {
+      return fromJson(await transport.call({ method: 'POST', path: '/v1/txn', body, signal: this.#stop.signal }));
+    } catch (error) {
+      if (isOutage(error) || MISCONFIGURED.includes(Object(error).code)) throw error; // that concerns no single key
+      return undefined;
     }
-    this.revision = result?.revision;
-    for (const [index, { resolve }] of this.#gets.entries()) resolve(result?.answers?.[index]);
   }
 }
 
@@ -78,11 +71,10 @@ function isLarge(value) {
 
 export class Gets {
   #transport;
-  /** @type {Batch | undefined} */
+  /** It still takes gets. @type {Batch | undefined} */
   #batch;
   /** The keys that were refused or large at their last get. @type {Set<string>} */
   #unshared = new Set();
-  #suspendedUntil = 0;
 
   /** @param {Transport} transport */
   constructor(transport) {
@@ -95,24 +87,29 @@ export class Gets {
     const isPlain = typeof bytes === 'string' && bytes.isWellFormed();
     const action = isPlain ? { op: 'get', key: bytes } : encode({ op: 'get', key: toBytes(bytes) });
     const key = textOf(action, 'key');
-    const shares = key.length > 0 && key.length <= KEY_LENGTH_MAX && !this.#unshared.has(key);
-    if (!shares || performance.now() < this.#suspendedUntil) return this.#getAlone(key, signal);
+    if (key.length === 0 || key.length > KEY_LENGTH_MAX || this.#unshared.has(key)) return this.#getAlone(key, signal);
 
-    if (!this.#batch?.isOpen) this.#batch = new Batch(this.#transport);
+    if (!this.#batch || this.#batch.actions.length === KEYS_MAX) {
+      // The fake timers of a program's tests replace `setImmediate`.
+      const closed = scheduler.yield().then(() => (this.#batch = undefined));
+      this.#batch = new Batch(this.#transport, closed);
+    }
     const batch = this.#batch;
-    const answer = await batch.join(action, signal);
+    const index = batch.actions.push(action) - 1;
+    const result = await (signal ? batch.resultUnless(signal) : batch.result);
+    const answer = result?.answers[index];
     if (answer?.answer === 'not_found') return undefined;
-    if (answer?.answer !== 'found') return this.#getAlone(key, signal, { ...batch.timing });
+    if (answer?.answer !== 'found') return this.#getAlone(key, signal);
 
     const value = textOf(answer, 'value');
     if (isLarge(value)) this.#exclude(key);
-    return withType({ key, value, version: answer.version, ttlMs: answer.ttl_ms, revision: batch.revision });
+    return withType({ key, value, version: answer.version, ttlMs: answer.ttl_ms, revision: result?.revision });
   }
 
-  /** @type {(key: string, signal?: AbortSignal, timing?: Timing) => Promise<Entry | undefined>} */
-  async #getAlone(key, signal, timing) {
+  /** @type {(key: string, signal?: AbortSignal) => Promise<Entry | undefined>} */
+  async #getAlone(key, signal) {
     try {
-      const found = await find(this.#transport, key, { signal }, timing);
+      const found = await find(this.#transport, key, { signal });
       if (found && isLarge(found.entry.value)) this.#exclude(key);
       else this.#unshared.delete(key);
       return found?.entry;
@@ -124,8 +121,7 @@ export class Gets {
 
   /** @param {string} key */
   #exclude(key) {
-    if (this.#unshared.add(key).size <= UNSHARED_KEYS_MAX) return;
-    this.#unshared.clear();
-    this.#suspendedUntil = performance.now() + SUSPENSION_MS;
+    const [oldest] = this.#unshared.add(key);
+    if (this.#unshared.size > UNSHARED_KEYS_MAX) this.#unshared.delete(oldest);
   }
 }

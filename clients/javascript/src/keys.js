@@ -4,7 +4,7 @@ import { NotDoneError } from './errors.js';
 import { Cursor, itemOf, pageOf } from './frames.js';
 
 /** @import { Bytes, Json } from './data.js' */
-/** @import { Timing, Transport } from './transport.js' */
+/** @import { Transport } from './transport.js' */
 /** @typedef {{ at?: number | undefined, stale?: boolean | undefined, signal?: AbortSignal | undefined }} ReadOptions */
 /** @typedef {ReadOptions & { limit?: number | undefined, keysOnly?: boolean | undefined }} ListOptions */
 
@@ -23,13 +23,12 @@ function subjectOf(key) {
  * @param {Transport} transport
  * @param {Bytes} key
  * @param {ReadOptions} options
- * @param {Timing} [timing]
  */
-export async function find(transport, key, { at, stale, signal }, timing) {
+export async function find(transport, key, { at, stale, signal }) {
   const subject = subjectOf(key);
   const path = pathOf('/v1/keys/', { at, stale });
   try {
-    const { body } = await transport.call({ method: 'GET', path, subject, signal }, timing);
+    const { body } = await transport.call({ method: 'GET', path, subject, signal });
     return itemOf(body, toText(subject), at);
   } catch (error) {
     if (error instanceof NotDoneError && error.code === 'not_found') return undefined;

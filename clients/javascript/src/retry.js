@@ -35,7 +35,7 @@ import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError, tr
 // from a dead node, but a program also cancels calls that a healthy node is about to answer.
 const SILENCE_MS_MIN = 250;
 // These refusals can come from one node's own files, address or release, so they are final only when all have refused.
-const MISCONFIGURED = ['tls', 'unauthorized', 'wrong_cluster', 'old_node'];
+export const MISCONFIGURED = ['tls', 'unauthorized', 'wrong_cluster', 'old_node'];
 
 /** @type {(nodes: number, node: number, isWrite: boolean) => State} */
 export function firstState(nodes, node, isWrite) {

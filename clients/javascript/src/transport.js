@@ -22,18 +22,11 @@ import { settingsOf } from './settings.js';
  * @property {Buffer} [body]
  * @property {number} [lane] By default, that of the calls, or that of the large requests.
  * @property {boolean} [once] The request is a write that must not run twice.
- * @property {boolean} [retries] True by default.
  * @property {boolean} [waits] A healthy node may take any time to answer.
  * @property {boolean} [wantsEmptied] A watch reports a flush once, in place of a delete for each key.
  * @property {number} [timeoutMs]
  * @property {number} [attemptTimeoutMs]
  * @property {AbortSignal} [signal]
- */
-
-/**
- * @typedef {object} Timing The time that a call has used, which carries over to its next request.
- * @property {number} [began] When its timeout began to count.
- * @property {number} waitedMs For turns.
  */
 
 // Smaller requests need no place in the window, since 64 of them fit into its lowest limit.
@@ -72,25 +65,23 @@ export class Transport {
    * Sends an ordinary request when its turn has come. Renewals, releases, lock requests and watches use `send` instead,
    * so that they neither wait behind a burst nor hold it up.
    * @param {Request} request
-   * @param {Timing} [timing] This method updates it.
    * @returns {Promise<Reply>}
    */
-  async call(request, timing = { waitedMs: 0 }) {
+  async call(request) {
     const { turnTimeoutMs } = this.settings;
-    timing.began ??= performance.now();
-    const turn = this.#calls.acquire(request.signal, turnTimeoutMs - timing.waitedMs);
-    if (turn) await this.#countWait(turn, timing);
-    else await undefined; // the node's time must not run while the caller is still starting a burst
+    const began = performance.now();
+    // Even a free turn is awaited, because the node's time must not run while the caller is still starting a burst.
+    await this.#calls.acquire(request.signal, turnTimeoutMs);
 
     let place;
     let reply;
     try {
       const size = request.body?.length ?? 0;
       if (size > SMALL_BYTES_MAX) {
-        const entering = this.#window.enter(size, request.signal, turnTimeoutMs - timing.waitedMs);
-        place = await this.#countWait(entering, timing);
+        place = await this.#window.enter(size, request.signal, began + turnTimeoutMs - performance.now());
       }
-      reply = await this.send(request, timing.began);
+      // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
+      reply = await this.send(request, Math.max(began, this.#answered));
       this.#answered = performance.now();
       return reply;
     } catch (error) {
@@ -100,15 +91,6 @@ export class Transport {
       if (place) this.#window.leave(place, reply !== undefined);
       this.#calls.release();
     }
-  }
-
-  /** @type {<T>(turn: Promise<T>, timing: Timing) => Promise<T>} */
-  async #countWait(turn, timing) {
-    const since = performance.now();
-    const result = await turn.finally(() => (timing.waitedMs += performance.now() - since));
-    // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
-    timing.began = Math.max(timing.began ?? since, this.#answered);
-    return result;
   }
 
   /**
@@ -149,7 +131,7 @@ export class Transport {
         const step = nextStep(state, { error: answer, isClosing: now >= closing, isLate, isCancelled, silenceMs });
         state = step.state;
         if (step.leaves) this.leave(call, answer);
-        if (step.isFinal || request.retries === false) break;
+        if (step.isFinal) break;
         if (step.pauseMs) await this.#pauseAfterRound(request, Math.min(step.pauseMs, end - now));
       }
       throw verdict(state, signal);
