@@ -18,6 +18,8 @@ const IDLE_MS_MAX = 60_000;
 // the bytes alone would interrupt every catch-up.
 const UNREAD_BYTES_MAX = 1 << 20;
 const UNREAD_MS_MAX = 100;
+// The frame of a cancelled call cannot be taken back. So a channel with such a backlog gets no further calls.
+const UNSENT_BYTES_MAX = 1 << 20;
 
 /** Ends a watch whose consumer is slow. The node's flow control would stop all other watches with it. */
 export const BEHIND = new UnavailableError('behind', 'the watch has too much unread');
@@ -175,6 +177,7 @@ export class Channel {
   cancel(call, error) {
     if (call.error) return;
     if (call.request.waits) this.#write(frameOf(FRAME.cancel, call.id, 0));
+    else if (Number(this.#socket?.writableLength) > UNSENT_BYTES_MAX && !this.isSpent) this.retire();
     this.#finish(call, error);
   }
 

@@ -73,8 +73,9 @@ export class Lanes {
     const refusal = await dial.refusal;
     if (refusal) {
       // With the channel of another lane, a lock lasts at a node that admits no further connection.
-      const other = this.#dials[call.node].find((other) => other?.channel.isUsable);
-      if (!other) return refusal;
+      // But no renewal must get behind a large request.
+      const other = this.#dials[call.node].find((other, lane) => lane !== LANE.bulk && other?.channel.isUsable);
+      if (!other || call.lane === LANE.bulk) return refusal;
       call.channel = other.channel;
     }
 

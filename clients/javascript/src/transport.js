@@ -9,7 +9,7 @@ import { firstState, nextStep, patience, verdict } from './retry.js';
 import { Semaphore, THIN_LINK_BYTES, Window } from './semaphore.js';
 import { settingsOf } from './settings.js';
 
-/** @import { Channel } from './channel.js' */
+/** @import { Answer, Channel } from './channel.js' */
 /** @import { Name } from './frames.js' */
 /** @import { State } from './retry.js' */
 /** @typedef {{ body: Buffer, call: Call }} Reply A watch gets its further answers from the call. */
@@ -103,18 +103,20 @@ export class Transport {
     const { signal, once = false, timeoutMs = this.settings.timeoutMs } = request;
     const lane = laneOf(request);
     const deadline = began + timeoutMs;
+    // The last quarter is for settling. But the first attempt of a large write may need all the time for a thin link.
     const closing = deadline - timeoutMs / 4;
+    const isSmallWrite = once && (request.body?.length ?? 0) <= SMALL_BYTES_MAX;
     let state = firstState(this.settings.urls.length, this.#lanes.nodes[lane], once);
     const name = once ? (this.#names.pop() ?? { client: randomBytes(16), number: 0, validUntil: 0 }) : undefined;
 
     try {
       for (let sent = performance.now(); sent < deadline && !signal?.aborted; sent = performance.now()) {
         state.settles ||= state.mayHaveRun && sent >= closing;
-        const end = state.mayHaveRun && !state.settles ? closing : deadline;
+        const end = sent < closing && !state.settles && (state.mayHaveRun || isSmallWrite) ? closing : deadline;
         const call = new Call(request, lane, state.node, { sent, patienceMs: this.#patienceMs(request, state), end });
         const connecting = this.#lanes.connect(call);
         const refusal = connecting && (await connecting);
-        const answer = refusal ?? (await this.#attempt(call, name, state));
+        const answer = refusal ?? (await this.#attempt(call, name, state, deadline));
         state.node = call.node; // a census may have chosen it
 
         if (!(answer instanceof SynodError)) {
@@ -147,12 +149,12 @@ export class Transport {
     return attemptTimeoutMs * patience(state) + uploadMs;
   }
 
-  /** @type {(call: Call, name: Name | undefined, state: State) => Promise<{ body: Buffer } | SynodError>} */
-  async #attempt(call, name, state) {
+  /** @type {(call: Call, name: Name | undefined, state: State, deadline: number) => Promise<Answer | SynodError>} */
+  async #attempt(call, name, state, deadline) {
     const channel = /** @type {Channel} */ (call.channel);
     if (name && !state.mayHaveRun) {
       name.number++;
-      name.validUntil = Math.ceil(channel.logOffset + call.times.end) + 1000;
+      name.validUntil = Math.ceil(channel.logOffset + deadline) + 1000;
     }
     channel.begin(call, name, state.settles);
     return channel.interpret(await call.next(), state.isWrite);

@@ -187,6 +187,31 @@ test('calls begin at the leader, and watches at the first URL', async (t) => {
   await events.return();
 });
 
+test('a write with a short timeout is settled', async (t) => {
+  const client = new Client([await node(t, () => {}), await node(t)], { ...PATIENT, timeoutMs: 2000 });
+  assert.equal(await client.put('a', ''), 1);
+});
+
+test('aborted writes leave no backlog', async (t) => {
+  t.mock.method(performance, 'now', () => 0); // the node never counts as silent
+  const channels = new Set();
+  const client = new Client(await node(t, (_, socket) => void channels.add(socket.pause())), PATIENT);
+  for (let sent = 0; channels.size < 2; sent += 64 * 8000) {
+    assert.ok(sent < 100e6);
+    const signal = AbortSignal.timeout(5);
+    await Promise.allSettled(times(64, () => client.put('a', 'x'.repeat(8000), { signal })));
+  }
+});
+
+test('a large request borrows no channel', async (t) => {
+  const full = await node(t, done, { channelsMax: 1 });
+  const client = new Client([full, await node(t, () => Buffer.from('0000000000000007', 'hex'))], PATIENT);
+  const lease = await client.lease();
+  assert.equal(await client.put('a', 'small'), 1);
+  assert.equal(await client.put('a', 'x'.repeat(100_000)), 7);
+  await lease.release();
+});
+
 test('an endpoint needs its port', (t) => {
   t.mock.property(process, 'env', { SYNOD_ENDPOINTS: '127.0.0.1:7001, 127.0.0.1' });
   assert.throws(() => new Client(), /SYNOD_ENDPOINTS/);

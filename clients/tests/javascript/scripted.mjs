@@ -48,10 +48,12 @@ async function serve(frame, socket, answer) {
 }
 
 /** Returns the URL of a node that sends what `answer` returns, as bytes or JSON, and stays silent if that is nothing. */
-export async function node(t, answer = done, { secret, leads = false } = {}) {
+export async function node(t, answer = done, { secret, leads = false, channelsMax = Infinity } = {}) {
+  let channels = 0;
   const server = createServer().on('upgrade', ({ headers }, socket) => {
     t.after(() => socket.destroy());
     socket.on('error', () => {});
+    if (++channels > channelsMax) return socket.destroy();
     if (secret && headers.authorization !== `Bearer ${secret}`) {
       return socket.end('HTTP/1.1 401 -\r\n\r\n{"error": "unauthorized", "outcome": "not_done"}');
     }
