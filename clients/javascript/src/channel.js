@@ -18,6 +18,8 @@ const IDLE_MS_MAX = 60_000;
 // the bytes alone would interrupt every catch-up.
 const UNREAD_BYTES_MAX = 1 << 20;
 const UNREAD_MS_MAX = 100;
+// The frame of a cancelled call cannot be taken back. So a channel with such a backlog gets no further calls.
+const UNSENT_BYTES_MAX = 1 << 20;
 
 /** Ends a watch whose consumer is slow. The node's flow control would stop all other watches with it. */
 export const BEHIND = new UnavailableError('behind', 'the watch has too much unread');
@@ -84,6 +86,7 @@ export class Channel {
   began = performance.now();
   /** It is empty until the channel has opened. */
   cluster = '';
+  hasLeader = false;
   /** It is retired or closed, so its lane needs another. */
   isSpent = false;
   /** The cluster's log time minus `performance.now()`. */
@@ -135,6 +138,7 @@ export class Channel {
     }
 
     this.cluster = result.cluster;
+    this.hasLeader = result.isLeader;
     this.logOffset = result.logTime - this.#hear();
     this.#socket = result.socket.setNoDelay().unref();
     this.#socket.on('data', (/** @type {Buffer} */ chunk) => this.#read(chunk));
@@ -173,6 +177,7 @@ export class Channel {
   cancel(call, error) {
     if (call.error) return;
     if (call.request.waits) this.#write(frameOf(FRAME.cancel, call.id, 0));
+    else if (Number(this.#socket?.writableLength) > UNSENT_BYTES_MAX && !this.isSpent) this.retire();
     this.#finish(call, error);
   }
 
