@@ -9,7 +9,7 @@ import { firstState, nextStep, patience, verdict } from './retry.js';
 import { Semaphore, THIN_LINK_BYTES, Window } from './semaphore.js';
 import { settingsOf } from './settings.js';
 
-/** @import { Channel } from './channel.js' */
+/** @import { Answer, Channel } from './channel.js' */
 /** @import { Name } from './frames.js' */
 /** @import { State } from './retry.js' */
 /** @typedef {{ body: Buffer, call: Call }} Reply A watch gets its further answers from the call. */
@@ -22,18 +22,11 @@ import { settingsOf } from './settings.js';
  * @property {Buffer} [body]
  * @property {number} [lane] By default, that of the calls, or that of the large requests.
  * @property {boolean} [once] The request is a write that must not run twice.
- * @property {boolean} [retries] True by default.
  * @property {boolean} [waits] A healthy node may take any time to answer.
  * @property {boolean} [wantsEmptied] A watch reports a flush once, in place of a delete for each key.
  * @property {number} [timeoutMs]
  * @property {number} [attemptTimeoutMs]
  * @property {AbortSignal} [signal]
- */
-
-/**
- * @typedef {object} Timing The time that a call has used, which carries over to its next request.
- * @property {number} [began] When its timeout began to count.
- * @property {number} waitedMs For turns.
  */
 
 // Smaller requests need no place in the window, since 64 of them fit into its lowest limit.
@@ -72,25 +65,23 @@ export class Transport {
    * Sends an ordinary request when its turn has come. Renewals, releases, lock requests and watches use `send` instead,
    * so that they neither wait behind a burst nor hold it up.
    * @param {Request} request
-   * @param {Timing} [timing] This method updates it.
    * @returns {Promise<Reply>}
    */
-  async call(request, timing = { waitedMs: 0 }) {
+  async call(request) {
     const { turnTimeoutMs } = this.settings;
-    timing.began ??= performance.now();
-    const turn = this.#calls.acquire(request.signal, turnTimeoutMs - timing.waitedMs);
-    if (turn) await this.#countWait(turn, timing);
-    else await undefined; // the node's time must not run while the caller is still starting a burst
+    const began = performance.now();
+    // Even a free turn is awaited, because the node's time must not run while the caller is still starting a burst.
+    await this.#calls.acquire(request.signal, turnTimeoutMs);
 
     let place;
     let reply;
     try {
       const size = request.body?.length ?? 0;
       if (size > SMALL_BYTES_MAX) {
-        const entering = this.#window.enter(size, request.signal, turnTimeoutMs - timing.waitedMs);
-        place = await this.#countWait(entering, timing);
+        place = await this.#window.enter(size, request.signal, began + turnTimeoutMs - performance.now());
       }
-      reply = await this.send(request, timing.began);
+      // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
+      reply = await this.send(request, Math.max(began, this.#answered));
       this.#answered = performance.now();
       return reply;
     } catch (error) {
@@ -100,15 +91,6 @@ export class Transport {
       if (place) this.#window.leave(place, reply !== undefined);
       this.#calls.release();
     }
-  }
-
-  /** @type {<T>(turn: Promise<T>, timing: Timing) => Promise<T>} */
-  async #countWait(turn, timing) {
-    const since = performance.now();
-    const result = await turn.finally(() => (timing.waitedMs += performance.now() - since));
-    // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
-    timing.began = Math.max(timing.began ?? since, this.#answered);
-    return result;
   }
 
   /**
@@ -121,18 +103,20 @@ export class Transport {
     const { signal, once = false, timeoutMs = this.settings.timeoutMs } = request;
     const lane = laneOf(request);
     const deadline = began + timeoutMs;
+    // The last quarter is for settling. But the first attempt of a large write may need all the time for a thin link.
     const closing = deadline - timeoutMs / 4;
+    const isSmallWrite = once && (request.body?.length ?? 0) <= SMALL_BYTES_MAX;
     let state = firstState(this.settings.urls.length, this.#lanes.nodes[lane], once);
     const name = once ? (this.#names.pop() ?? { client: randomBytes(16), number: 0, validUntil: 0 }) : undefined;
 
     try {
       for (let sent = performance.now(); sent < deadline && !signal?.aborted; sent = performance.now()) {
         state.settles ||= state.mayHaveRun && sent >= closing;
-        const end = state.mayHaveRun && !state.settles ? closing : deadline;
+        const end = sent < closing && !state.settles && (state.mayHaveRun || isSmallWrite) ? closing : deadline;
         const call = new Call(request, lane, state.node, { sent, patienceMs: this.#patienceMs(request, state), end });
         const connecting = this.#lanes.connect(call);
         const refusal = connecting && (await connecting);
-        const answer = refusal ?? (await this.#attempt(call, name, state));
+        const answer = refusal ?? (await this.#attempt(call, name, state, deadline));
         state.node = call.node; // a census may have chosen it
 
         if (!(answer instanceof SynodError)) {
@@ -149,7 +133,7 @@ export class Transport {
         const step = nextStep(state, { error: answer, isClosing: now >= closing, isLate, isCancelled, silenceMs });
         state = step.state;
         if (step.leaves) this.leave(call, answer);
-        if (step.isFinal || request.retries === false) break;
+        if (step.isFinal) break;
         if (step.pauseMs) await this.#pauseAfterRound(request, Math.min(step.pauseMs, end - now));
       }
       throw verdict(state, signal);
@@ -165,12 +149,12 @@ export class Transport {
     return attemptTimeoutMs * patience(state) + uploadMs;
   }
 
-  /** @type {(call: Call, name: Name | undefined, state: State) => Promise<{ body: Buffer } | SynodError>} */
-  async #attempt(call, name, state) {
+  /** @type {(call: Call, name: Name | undefined, state: State, deadline: number) => Promise<Answer | SynodError>} */
+  async #attempt(call, name, state, deadline) {
     const channel = /** @type {Channel} */ (call.channel);
     if (name && !state.mayHaveRun) {
       name.number++;
-      name.validUntil = Math.ceil(channel.logOffset + call.times.end) + 1000;
+      name.validUntil = Math.ceil(channel.logOffset + deadline) + 1000;
     }
     channel.begin(call, name, state.settles);
     return channel.interpret(await call.next(), state.isWrite);
