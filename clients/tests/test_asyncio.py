@@ -19,7 +19,7 @@ from unittest.mock import ANY, create_autospec
 import pytest
 import synod
 from harness import ENVIRONMENT, PATIENCE, ROOT, Cluster, Link, own_host, run, wait_for
-from scripted import FROZEN, LOST, accepted, done, entry, event, response, scripted
+from scripted import FROZEN, LOST, accepted, done, entry, event, refusal, response, scripted
 from synod.asyncio import Client
 from synod.asyncio._client import Pending
 
@@ -214,6 +214,18 @@ async def test_burst_in_an_outage_takes_one_timeout():
         async with Client(url, timeout=1) as client:
             errors = await asyncio.gather(*(client.get("k") for _ in range(5000)), return_exceptions=True)
     assert {type(error) for error in errors} == {synod.UnavailableError} and len(seen) < 2500
+
+
+@in_loop
+async def test_few_watches_retry_in_an_outage():
+    has_leader = False
+    with scripted(lambda _: event("change", 2) if has_leader else refusal(503, "no_leader")) as (url, seen):
+        async with Client(url, timeout=55, attempt_timeout=20) as client:
+            events = asyncio.gather(*(anext(client.watch(str(number), after=1)) for number in range(500)))
+            await until(lambda: len(seen) >= 900)
+            assert len({it.path for it in seen[500:]}) < 100
+            has_leader = True
+            assert {it.revision for it in await events} == {2}
 
 
 @in_loop

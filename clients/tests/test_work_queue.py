@@ -1,6 +1,7 @@
 """The workers of the recipe for a queue line up, so more workers do not make a job cost more."""
 
 import contextlib
+import socket
 import subprocess
 import sys
 from collections import Counter
@@ -22,6 +23,7 @@ class CountingLink(Link):
             return super()._copy(source, target, is_reply)
 
         with contextlib.suppress(OSError), source.makefile("rb") as requests:
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (line := requests.readline()).strip():
                 target.sendall(line)
             target.sendall(line)

@@ -17,7 +17,7 @@ from ._settings import Settings
 
 # After the first node, the others get so many seconds, or as long again as that one took.
 OTHERS_SECONDS = 0.25
-# The first address is preferred, unless it answers this much later than the majority.
+# The leader and the first address are preferred, unless they answer this much later than the majority.
 PREFERENCE_SECONDS = 0.05
 
 
@@ -30,8 +30,8 @@ class Census:
         self._links: dict[int, Link] = {}
         self._changed = runtime.flag()
 
-    async def take(self, patience: float) -> tuple[int, Link] | None:
-        """The first node of the winning cluster, with its connection."""
+    async def take(self, patience: float) -> dict[int, Link]:
+        """The connections to the nodes of the winning cluster, in the order of their addresses."""
         began = time.monotonic()
         for node in range(len(self._settings.nodes)):
             self._runtime.spawn(self._greet(node, patience))
@@ -39,22 +39,22 @@ class Census:
         await self._until(lambda: self._links or self._errors, math.inf)  # the lookups may be slow
         await self._until(lambda: self._links, patience)
         if not self._links:
-            return None
+            return {}
         await self._until(self._has_majority, max(OTHERS_SECONDS, time.monotonic() - began))
-        await self._until(lambda: 0 in self._links or 0 in self._errors, PREFERENCE_SECONDS)
+        await self._until(lambda: False, PREFERENCE_SECONDS)
 
-        # The other connections close here, and late ones when the last greeting ends.
+        # Late connections close when the last greeting ends.
         links = dict(sorted(self._links.copy().items()))
         self._links.clear()
         votes = Counter(link.cluster for link in links.values())
         winner, count = votes.most_common(1)[0]
         if len(votes) == 1 or 2 * count > len(self._settings.nodes):
-            return next((node, link) for node, link in links.items() if link.cluster == winner)
+            return {node: link for node, link in links.items() if link.cluster == winner}
 
         found = ", ".join(f"{link.authority} is in {link.cluster}" for link in links.values())
         message = f"the addresses lead to {len(votes)} clusters: {found}. Correct them, or set SYNOD_CLUSTER_ID"
         self._errors |= dict.fromkeys(range(len(self._settings.nodes)), NotDoneError("wrong_cluster", message))
-        return None
+        return {}
 
     async def _greet(self, node: int, patience: float) -> None:
         result = await self._runtime.offload(lambda: dial(self._settings, self._settings.nodes[node], patience))

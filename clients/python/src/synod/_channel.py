@@ -45,7 +45,18 @@ OVERRUN = Failure("busy", "the watch has too many unread changes")
 
 
 class Call:
-    __slots__ = ("answers", "behind_since", "failure", "id", "is_cleanup", "patience", "read", "received", "until", "waiter")
+    __slots__ = (
+        "answers",
+        "behind_since",
+        "failure",
+        "id",
+        "is_cleanup",
+        "patience",
+        "read",
+        "received",
+        "until",
+        "waiter",
+    )
 
     def __init__(self, patience: float = math.inf, is_cleanup: bool = False) -> None:
         self.patience = patience

@@ -55,6 +55,7 @@ class Link:
         self.tls: Tls | None = None
         self.cluster = ""
         self.log_time = 0
+        self.leads = False
         self._until = until
 
     def __del__(self) -> None:
@@ -135,6 +136,7 @@ def upgrade(link: Link, node: Node, headers: str) -> Link | SynodError:
     if status == 101:
         link.cluster = fields.get("synod-cluster", "")
         link.log_time = int(fields.get("synod-log-time", 0))
+        link.leads = fields.get("synod-leader") == "true"
         link.socket.setblocking(False)
         return link
 

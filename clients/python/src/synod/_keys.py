@@ -127,17 +127,13 @@ async def answer_unless(transport: Transport, request: Request, code: str) -> by
 
 
 async def find(
-    transport: Transport,
-    key: str | bytes,
-    at: int | None = None,
-    is_stale: bool = False,
-    replaces: Request | None = None,
+    transport: Transport, key: str | bytes, at: int | None = None, is_stale: bool = False
 ) -> tuple[Entry, int] | None:
     """A key's entry, and the revision at which the key was created."""
     if not key:
         raise NotDoneError("bad_request", "a key must not be empty")
     path = KEYS if at is None and not is_stale else KEYS + b"?" + "&".join(read_options(at, is_stale)).encode()
-    request = Request(GET, path, to_bytes(key), replaces=replaces)
+    request = Request(GET, path, to_bytes(key))
     body = await answer_unless(transport, request, "not_found")
     return None if body is None else item_of(request.subject, body)
 

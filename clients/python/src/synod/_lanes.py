@@ -126,9 +126,11 @@ class Lanes:
     async def _take_census(self, shared: Dial, lane: int, patience: float) -> None:
         # Another thread's census may have ended just before this one began.
         census = Census(self._settings, self._runtime, shared.errors)
-        if not self._settings.cluster and (chosen := await census.take(patience)):
-            self.nodes = [chosen[0] for _ in LANES]
-            await self._adopt(shared, lane, *chosen)
+        if not self._settings.cluster and (links := await census.take(patience)):
+            # Calls are cheapest at the leader, and watches would only burden it.
+            leader = next((node for node, link in links.items() if link.leads), min(links))
+            self.nodes = [min(links) if other == WATCHES else leader for other in LANES]
+            await self._adopt(shared, lane, self.nodes[lane], links[self.nodes[lane]])
 
     async def _dial(self, shared: Dial, lane: int, node: int, patience: float) -> None:
         result = await self._runtime.offload(lambda: dial(self._settings, self._settings.nodes[node], patience))

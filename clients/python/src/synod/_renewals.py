@@ -28,7 +28,9 @@ def attempt_timeout(transport: Transport, ttl: float) -> float:
 
 def post(transport: Transport, path: bytes, fields: Json, ttl: float, deadline: float | None) -> Request:
     body = encode_json(fields).encode()
-    return Request(POST, path, body=body, lane=LOCKS, deadline=deadline, attempt_timeout=attempt_timeout(transport, ttl))
+    return Request(
+        POST, path, body=body, lane=LOCKS, deadline=deadline, attempt_timeout=attempt_timeout(transport, ttl)
+    )
 
 
 async def grant(transport: Transport, prefix: str, ttl: float, deadline: float | None) -> Reply:

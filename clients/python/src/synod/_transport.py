@@ -24,6 +24,7 @@ LARGE_BYTES = 1 << 16
 # The last part of a write's time, which is kept for settling it.
 SETTLING = 0.25
 WAIT_MS_MAX = 10**12
+RETRYING_WATCHES_MAX = 32
 # Cancelled calls give back their turns, but their frames stay. A channel with such a backlog is left.
 UNSENT_BYTES_MAX = 1 << 20
 # These failures concern one call, so the other calls of its channel stay.
@@ -48,15 +49,8 @@ class Request:
     """The fields of a lock request, and until when the node may hold it back, whatever the deadline."""
     is_cleanup: bool = False
     """The request is sent even if the client is closed."""
-    retries: bool = True
-    replaces: Request | None = None
-    """A failed request of the same call, whose time counts for this one too."""
 
     # The transport sets the other fields.
-    began: float | None = None
-    """When the client's timeout began to count."""
-    waited: float = 0
-    """For a turn."""
     name: bytes = b""
     channel: Channel | None = None
     """That of the latest attempt."""
@@ -126,6 +120,7 @@ class Transport:
         """The leases and locks that `_renewals.py` keeps alive."""
         self.holds_mutex = threading.RLock()
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
+        self._watch_turns = Turns(RETRYING_WATCHES_MAX, self.runtime.flag)
         self._window = Window(THIN_LINK_BYTES, self.runtime.flag)
         self._writers: list[Writer] = []
         self._pid = os.getpid()
@@ -144,17 +139,18 @@ class Transport:
 
         self.forget_parent()
         turns = self._turns
-        request.began = (request.replaces and request.replaces.began) or time.monotonic()
+        began = time.monotonic()
+        turns_end = min(began + self.settings.turn_timeout, request.deadline or math.inf)
         window = None
         reply = None
         try:
             if turn := turns.enter(request, 1):
-                request.began = await self._await_turn(request, turn, request.began)
+                began = await self._await_turn(turn, turns_end, began)
             if len(request.body) > SMALL_BYTES_MAX:
                 window = self._window
                 if turn := window.enter(request, len(request.body)):
-                    request.began = await self._await_turn(request, turn, request.began)
-            reply = await self._retry(request, request.deadline or request.began + self.settings.timeout)
+                    began = await self._await_turn(turn, turns_end, began)
+            reply = await self._retry(request, request.deadline or began + self.settings.timeout)
             self._answered = time.monotonic()
             return reply
         except NotDoneError as error:
@@ -202,12 +198,9 @@ class Transport:
         finally:
             self.lanes.close()
 
-    async def _await_turn(self, request: Request, turn: Flag, counts_from: float) -> float:
+    async def _await_turn(self, turn: Flag, until: float, counts_from: float) -> float:
         """Returns the time from which the client's timeout counts after the wait."""
-        began = time.monotonic()
-        left = self.settings.turn_timeout - request.waited - (request.replaces.waited if request.replaces else 0)
-        await turn.wait(min(left, (request.deadline or math.inf) - began))
-        request.waited += time.monotonic() - began
+        await turn.wait(until - time.monotonic())
         if not turn.is_set():
             raise UnavailableError("timeout", "the call has waited too long for its turn in the client")
         # The wait counts only while the queue stands still. So a burst succeeds however long it takes, and in an outage
@@ -236,11 +229,13 @@ class Transport:
                     return result
 
                 state, is_final = await self._step(state, request, result, end, closing, deadline)
-                if is_final or not request.retries:
+                if is_final:
                     break
         finally:
             if writer:
                 writers.append(writer)
+            elif request.lane == WATCHES:
+                self._watch_turns.leave(request)
 
         if self._is_ended(request):
             state = state._replace(error=NotDoneError("closed", "the client is closed"))
@@ -263,7 +258,10 @@ class Transport:
                 self.leave(channel, transient(error))
             self.report(error)
 
-        if step.pause and request.retries:
+        if step.pause:
+            # In an outage, thousands of watches would keep the process busy, so only some go on asking.
+            if request.lane == WATCHES and (turn := self._watch_turns.enter(request, 1)):
+                await turn.wait(deadline - now)
             interruption = self.runtime.flag() if request.is_cleanup else self.closed
             await interruption.wait(min(jittered(step.pause), deadline - time.monotonic()))
         return step.state, step.is_final

@@ -25,7 +25,7 @@ class Turns:
     def enter(self, call: object, size: int) -> Flag | None:
         """Returns None if the call may run now, or else a flag that is set when it may."""
         with self._mutex:
-            if not self._waiting and self._admit(call, size):
+            if call in self._running or (not self._waiting and self._admit(call, size)):
                 return None
             return self._waiting.setdefault(call, (size, self._new_flag()))[1]
 

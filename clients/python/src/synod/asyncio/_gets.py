@@ -1,15 +1,15 @@
 """Lets the gets of one iteration of the event loop share a transaction that only reads.
 
-The first get sends it after all have begun, so each is linearizable. It has one attempt. Every get that it does not
-answer then sends a request of its own, and so has its own retries and errors.
+The first get sends it after all have begun, so each is linearizable. An outage fails them all. After any other
+failure, each sends a request of its own, and so has its own error.
 """
 
 import asyncio
-import contextlib
+import copy
 
 from .._codec import POST, encode_json, text
 from .._data import Entry, Json, field, text_of, to_bytes
-from .._errors import NotDoneError, SynodError
+from .._errors import NotDoneError, UnavailableError
 from .._keys import find
 from .._transport import Request, Transport
 
@@ -25,7 +25,7 @@ class Batch:
     def __init__(self) -> None:
         self.keys: list[str | bytes] = []
         self.followers: list[asyncio.Future[None]] = []
-        self.request: Request | None = None
+        self.outage: UnavailableError | None = None
         self.reply: Json | None = None
 
 
@@ -38,7 +38,7 @@ class Gets:
     async def get(self, key: str | bytes) -> Entry | None:
         data = to_bytes(key)
         if len(data) > KEY_LENGTH_MAX or key in self._unshared:
-            return await self._get_alone(key, None)
+            return await self._get_alone(key)
 
         if not (batch := self._batch) or len(batch.keys) == KEYS_MAX:
             batch = self._batch = Batch()
@@ -50,8 +50,10 @@ class Gets:
         else:
             await self._lead(batch)
 
+        if batch.outage:
+            raise copy.copy(batch.outage)
         if not batch.reply or (answer := batch.reply["answers"][index])["answer"] == "failed":
-            return await self._get_alone(key, batch.request)
+            return await self._get_alone(key)
         if answer["answer"] == "not_found":
             return None
         if is_large(value := text_of(answer, "value")):
@@ -68,17 +70,17 @@ class Gets:
                 self._batch = None if self._batch is batch else self._batch
             if batch.followers:
                 body = encode_json({"then": [{"op": "get", **field("key", key)} for key in batch.keys]}).encode()
-                batch.request = Request(POST, b"/v1/txn", body=body, retries=False)
-                with contextlib.suppress(SynodError):  # each get meets it again, if it concerns that get
-                    batch.reply = (await self._transport.send(batch.request)).json()
+                batch.reply = (await self._transport.send(Request(POST, b"/v1/txn", body=body))).json()
+        except NotDoneError as error:
+            batch.outage = error if isinstance(error, UnavailableError) else None
         finally:
             for follower in batch.followers:
                 if not follower.done():
                     follower.set_result(None)
 
-    async def _get_alone(self, key: str | bytes, replaces: Request | None) -> Entry | None:
+    async def _get_alone(self, key: str | bytes) -> Entry | None:
         try:
-            found = await find(self._transport, key, replaces=replaces)
+            found = await find(self._transport, key)
         except NotDoneError as error:
             if error.code in ("forbidden", "wrong_type"):
                 self._exclude(key)
