@@ -8,7 +8,6 @@ from typing import cast
 
 from .._channel import ENDED, READ_BYTES, Call, Channel, Failure
 from .._dial import Link
-from ._flag import wake
 
 
 class TaskChannel(Channel, asyncio.BufferedProtocol):
@@ -40,6 +39,9 @@ class TaskChannel(Channel, asyncio.BufferedProtocol):
         call.until = until
         call.waiter = self._loop.create_future()
         await call.waiter
+
+    def unsent_bytes(self) -> int:
+        return self._transport.get_write_buffer_size() if self._transport and not self.failure else 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -80,8 +82,8 @@ class TaskChannel(Channel, asyncio.BufferedProtocol):
 
     def _wake(self, call: Call) -> None:
         call.until = math.inf
-        if call.waiter:
-            wake(call.waiter)
+        if call.waiter and not call.waiter.done():
+            call.waiter.set_result(None)
 
     def _disconnect(self) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed
