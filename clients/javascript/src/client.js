@@ -3,7 +3,7 @@ import { answerOf, encode, fromJson, pathOf, textOf, toBytes, toJson } from './d
 import { NotDoneError, UnavailableError } from './errors.js';
 import { follow } from './follow.js';
 import { Gets } from './gets.js';
-import { find, pages, put } from './keys.js';
+import { find, pages, put, remove, unless } from './keys.js';
 import { Lease, grant } from './lease.js';
 import { claim } from './lock.js';
 import { Renewals } from './renewals.js';
@@ -96,10 +96,7 @@ export class Client {
     checkType('version', version, 'Number');
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
     const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
-    return put(this.#transport, key, value, { ...expiry, if_version: version }, signal).catch((error) => {
-      if (error instanceof NotDoneError && error.code === 'precondition_failed') return undefined;
-      throw error;
-    });
+    return unless('precondition_failed', put(this.#transport, key, value, { ...expiry, if_version: version }, signal));
   }
 
   /**
@@ -110,7 +107,7 @@ export class Client {
    */
   async delete(key, options) {
     if (Object(options).prefix) warn("the option 'prefix' is ignored: `delete` deletes one key, and `deletePrefix` many");
-    return (await this.txn({ then: [{ op: 'delete', key }] }, options)).answers[0].found;
+    return remove(this.#transport, key, checked(options ?? {}, 'signal').signal);
   }
 
   /**

@@ -20,6 +20,17 @@ function subjectOf(key) {
 }
 
 /**
+ * The result of a call, or undefined if that is refused with this code.
+ * @type {<T>(code: string, call: Promise<T>) => Promise<T | undefined>}
+ */
+export function unless(code, call) {
+  return call.catch((error) => {
+    if (error instanceof NotDoneError && error.code === code) return undefined;
+    throw error;
+  });
+}
+
+/**
  * @param {Transport} transport
  * @param {Bytes} key
  * @param {ReadOptions} options
@@ -27,13 +38,14 @@ function subjectOf(key) {
 export async function find(transport, key, { at, stale, signal }) {
   const subject = subjectOf(key);
   const path = pathOf('/v1/keys/', { at, stale });
-  try {
-    const { body } = await transport.call({ method: 'GET', path, subject, signal });
-    return itemOf(body, toText(subject), at);
-  } catch (error) {
-    if (error instanceof NotDoneError && error.code === 'not_found') return undefined;
-    throw error;
-  }
+  const reply = await unless('not_found', transport.call({ method: 'GET', path, subject, signal }));
+  return reply && itemOf(reply.body, toText(subject), at);
+}
+
+/** @type {(transport: Transport, key: Bytes, signal?: AbortSignal) => Promise<boolean>} */
+export async function remove(transport, key, signal) {
+  const reply = transport.call({ method: 'DELETE', path: '/v1/keys/', subject: subjectOf(key), once: true, signal });
+  return (await unless('not_found', reply)) !== undefined;
 }
 
 /** @type {(transport: Transport, key: Bytes, value: Bytes, query: Json, signal?: AbortSignal) => Promise<number>} */
