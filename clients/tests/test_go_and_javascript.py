@@ -1,6 +1,6 @@
 """The tests that are written in Go and JavaScript."""
 
-from harness import ROOT, run
+from harness import ROOT, Link, run
 
 
 def test_go():
@@ -27,3 +27,17 @@ def test_recipe_module_sends_any_key_or_value(cluster):
     stored = {"a b": "false", "grün💀": "0", "a+b": '""', '"<>"': "null", "none": "", "n": "3"}
     stored["date"] = '"1970-01-01T00:00:00.000Z"'
     assert cluster.read("sent/") == {f"sent/{key}": value for key, value in stored.items()}
+
+
+def test_recipe_module_repeats_a_lost_write_once(cluster):
+    script = """
+        import { txn } from './synod.mjs';
+        await txn([], [{ op: 'incr', key: 'repeated' }]);
+    """
+    with Link(cluster) as cut, Link(cluster) as link:
+        cut.cut()
+        link.status_to_lose = None  # that of any response in HTTP
+        link.replies_to_lose = 1
+        urls = f"{cut.urls},{link.urls}"
+        run("node", "--input-type=module", "-e", script, cwd=ROOT / "examples/recipes", SYNOD_URLS=urls)
+    assert (link.replies_to_lose, cluster.read("repeated")) == (0, {"repeated": "1"})

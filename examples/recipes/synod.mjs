@@ -1,13 +1,23 @@
 // The functions of the earlier recipes, for programs that import them. New programs use the library itself, which
 // neither handles signals nor ends the process: see docs/libraries.md.
 import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import http from 'node:http';
+import https from 'node:https';
 import { Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as library from '../../clients/javascript/src/index.js';
-import { Transport } from '../../clients/javascript/src/transport.js';
+import { settingsOf } from '../../clients/javascript/src/settings.js';
 
 const TTL_MS = 5000;
-const [client, transport] = [new library.Client(), new Transport()];
+// The cluster remembers an idempotency key for 60 s.
+const REPEAT_MS_MAX = 55_000;
+
+const client = new library.Client();
+const { urls, credentials, pin } = settingsOf({});
+let cluster = pin;
+let node = 0;
 
 /** A refusal with its status. Without a status, no node has answered in time, and a write may have run. */
 export class SynodError extends Error {
@@ -23,18 +33,53 @@ function translate(error) {
   throw new SynodError(JSON.stringify(error.cause), error.status);
 }
 
+/** Sends one HTTP request. The result is that of `read`, or a refusal. */
+async function attempt(url, { method, path, headers, body, read }, timeoutMs) {
+  const { secret, tls } = credentials.current;
+  if (secret) headers = { ...headers, Authorization: `Bearer ${secret}` };
+  if (cluster) headers = { ...headers, 'Synod-Cluster': cluster };
+  path = url.pathname.replace(/\/+$/, '') + path.replace(/[^!-~]|["<>`]/gu, encodeURIComponent);
+
+  const request = (url.protocol === 'https:' ? https : http).request(url, { ...tls, method, path, headers });
+  const timer = setTimeout(() => request.destroy(new Error('timed out')), timeoutMs);
+  try {
+    const incoming = await new Promise((resolve, reject) => request.on('response', resolve).on('error', reject).end(body));
+    const response = new Response(Readable.toWeb(incoming), { status: incoming.statusCode, headers: incoming.headers });
+    if (!response.ok) return new SynodError(await response.text(), response.status);
+    cluster ||= response.headers.get('Synod-Cluster');
+    return await read(response);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
 /** Tries the nodes in turn for `totalMs`, each for `attemptMs`. The idempotency key makes a POST run once. */
 export async function send(method, path, body, { totalMs = 10_000, attemptMs = 1000, read = (it) => it.json() } = {}) {
-  const asResponse = (it) => new Response(Readable.toWeb(it), { status: it.statusCode, headers: it.headers });
-  const isValue = method.toUpperCase() === 'PUT' && path.startsWith('/v1/keys/');
-  const request = {
-    method,
-    path: path.replace(/[^!-~]|["<>`]/gu, encodeURIComponent),
-    body: isValue && !body ? { toJSON: () => body } : body, // false, 0, '' and null are values too
-    once: method === 'POST',
-    read: (it) => read(asResponse(it)),
-  };
-  return (await transport.send({ ...request, timeoutMs: totalMs, attemptTimeoutMs: attemptMs }).catch(translate)).result;
+  const isPost = method === 'POST';
+  const isValue = method.toUpperCase() === 'PUT' && path.startsWith('/v1/keys/'); // false, 0, '' and null are values too
+  const headers = { 'Content-Type': 'application/json', ...(isPost && { 'Idempotency-Key': randomUUID() }) };
+  const request = { method, path, headers, body: body || isValue ? JSON.stringify(body) : undefined, read };
+
+  const deadline = performance.now() + (isPost ? Math.min(totalMs, REPEAT_MS_MAX) : totalMs);
+  let mayHaveRun = false;
+  let cause = 'timed out';
+  while (performance.now() < deadline) {
+    const current = node;
+    const timeoutMs = Math.min(attemptMs, deadline - performance.now());
+    const result = await attempt(urls[current], request, timeoutMs).catch((error) => new SynodError(error.message));
+    if (!(result instanceof SynodError)) return result;
+
+    cause = result.message;
+    if (result.status && ![408, 421, 429, 502, 503, 504].includes(result.status)) {
+      if (mayHaveRun) break; // a refusal applies only to its own attempt
+      throw result;
+    }
+    mayHaveRun ||= isPost && [undefined, 502, 504].includes(result.status);
+    credentials.reload();
+    node = (current + 1) % urls.length;
+    await sleep(50);
+  }
+  throw new SynodError(`no node has answered: ${cause}`);
 }
 
 export const txn = (conditions, actions) => send('POST', '/v1/txn', { if: conditions, then: actions });
