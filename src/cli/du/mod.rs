@@ -57,6 +57,11 @@ pub(super) fn of_key(global: &Global, key: &[u8]) -> CliResult<KeySize> {
     page.keys.into_iter().find(|found| found.key == key).ok_or_else(|| CliError::not_done("the key has just changed"))
 }
 
+/// The limits that count keys with the prefix, and their usage.
+pub(super) fn limits(global: &Global, prefix: &[u8]) -> CliResult<Vec<LimitSize>> {
+    Ok(Source::open(global)?.page(prefix, b"", 1)?.limits)
+}
+
 /// Measures all keys with the prefix, and passes each page to `visit`.
 pub(super) fn each_page(global: &Global, prefix: &[u8], visit: impl FnMut(SizesView)) -> CliResult<()> {
     Source::open(global)?.each_page(global, prefix, visit)

@@ -76,7 +76,7 @@ fn edits_of_a_collection_need_force() {
 }
 
 #[test]
-fn gap_after_the_files_makes_an_absent_queue_a_conflict() {
+fn gap_after_the_files_makes_an_absent_key_a_conflict() {
     let mut site = Site::start(&[]);
     let place = directory();
     let archiver = Archiver::start(&mut site.cluster, place.path(), &[]);
@@ -89,8 +89,27 @@ fn gap_after_the_files_makes_an_absent_queue_a_conflict() {
 
     let archive = format!("--archive {}", place.path().display());
     let planned = site.run(&format!("synod undo --flush --dry-run {archive}")).shows(1, "an undo may have restored it");
-    assert_eq!(actions(&planned.stdout), ["conflict changed", "restore kept", "conflict queue"]);
+    assert_eq!(actions(&planned.stdout), ["conflict changed", "conflict kept", "conflict queue"]);
     site.run(&format!("synod undo --to {before} --key kept --yes {archive}")).reports(1, "ends at revision");
+}
+
+#[test]
+fn repeat_from_old_files_revives_no_used_token() {
+    let mut site = Site::start(&[]);
+    let place = directory();
+    let archiver = Archiver::start(&mut site.cluster, place.path(), &[]);
+    let deleted = site.write(&["SET token 1", "DEL token"]);
+    archiver.stop();
+
+    let undo = format!("synod undo {deleted} --archive {}", place.path().display());
+    site.run(&undo).reports(0, "changed 1 key");
+    site.write(&["DEL token"]);
+    site.restart_from_snapshot();
+
+    site.run(&undo).shows(1, "conflict\ttoken\t").reports(1, "Name newer files");
+    site.run(&format!("{undo} --into db=1")).reports(1, "has held lately");
+    assert_eq!(site.count(""), 0);
+    site.run(&format!("{undo} --force")).reports(0, "changed 1 key");
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use super::{Site, actions};
 use crate::support::redis::Redis;
-use crate::support::run::Ran;
+use crate::support::run::{Ran, Run};
+use crate::support::secured::Secured;
 use crate::support::wait_for;
 use std::os::unix::fs::PermissionsExt;
 
@@ -127,6 +128,20 @@ fn token_of_an_unknown_write_is_not_restored_twice() {
 }
 
 #[test]
+fn token_that_another_undo_has_restored_is_not_restored_twice() {
+    let mut site = Site::start(&[]);
+    site.fill("job:", 1_500, 1);
+    site.write(&["MSET taken 1 token 1", "FLUSHALL"]);
+    let mut other = Redis::connect(site.cluster.redis_address(1));
+    let undo = site.undo_beside("--flush", move || other.must("SET taken 2"));
+
+    site.run("synod undo --flush --key token; synod del token").reports(0, "changed 1 key");
+    let resumed = site.run(&format!("{} --partial", finishing_command(&undo))).reports(1, "cannot be restored");
+    assert_eq!(actions(&resumed.stdout), ["skip taken", "skip token"]);
+    assert_eq!([site.count("job:"), site.count("token")], [1_500, 0]);
+}
+
+#[test]
 fn resumed_undo_remembers_the_conflicts_of_its_plan() {
     let mut site = Site::start(&["--allow-faults"]);
     site.write(&["MSET a 1 b 1", "FLUSHALL", "SET b 2"]);
@@ -160,6 +175,36 @@ fn undo_that_exceeds_the_quota_changes_nothing() {
         site.run("synod undo --flush").reports(3, "raise --quota");
         assert_eq!(site.count("old:"), 0);
     }
+}
+
+#[test]
+fn undo_that_exceeds_a_limit_changes_nothing() {
+    let mut site = Site::start(&[]);
+    site.fill("other/", 3_000, 100);
+    site.fill("shop/", 3_000, 100);
+    site.write(&["FLUSHALL"]);
+    site.run("synod settings set limit=shop/:400KiB,db=2:400KiB,unused/:1KiB").ok();
+
+    for flags in ["--dry-run", ""] {
+        site.run(&format!("synod undo --flush {flags}")).reports(3, "for shop/ does not have free");
+    }
+    site.run("synod undo --flush --into db=2").reports(3, "for db=2 does not have free");
+    assert_eq!(site.count(""), 0);
+    site.run("synod settings set limit=shop/:700KiB; synod undo --flush").reports(0, "changed 6000 keys");
+}
+
+#[test]
+fn limit_is_checked_for_the_user_of_a_prefix() {
+    let secured = Secured::start(1, &["shop own=shop/"], &[]);
+    let mut shop = secured.redis("shop", 1);
+    let value = "v".repeat(2_000);
+    shop.must_call(&["SET", "shop/text", &value]);
+    shop.must_call(&["RPUSH", "shop/list", &value]);
+    shop.must("DEL shop/text shop/list");
+    secured.cluster.synod(["settings", "set", "limit=shop/:3KiB"]).run().ok();
+
+    secured.synod("shop", "undo 3 --prefix shop/").run().reports(3, "for shop/ does not have free");
+    assert_eq!(shop.ask("EXISTS shop/text shop/list"), ":0");
 }
 
 #[test]

@@ -208,19 +208,17 @@ impl Decisions {
 
     /// The conflict if an earlier undo may have restored the key, and its users have used it up since.
     fn what_is_repeated(&self, key: &Bytes, track: &Track) -> Option<String> {
-        if !track.held_collection() && track.current.is_none() {
-            let revision = track.refills.first()?.version;
-            return Some(format!("it had its old value again in revision {revision}, and was deleted after that"));
-        }
-        if !track.held_collection() || track.holds_collection() {
-            return None;
-        }
-        match self.possible_refill(key, track) {
-            Some(State { version, .. }) => Some(format!(
+        let seen = if track.held_collection() && !track.holds_collection() {
+            self.possible_refill(key, track).map(|State { version, .. }| format!(
                 "it held elements again in revision {version}; if an undo did that, another runs its jobs twice, also with --into"
-            )),
-            None => self.changes.has_gap.then(|| "an undo may have restored it after the end of the files".into()),
-        }
+            ))
+        } else if track.current.is_none() {
+            let revision = track.refills.first().map(|refill| refill.version);
+            revision.map(|it| format!("it had its old value again in revision {it}, and was deleted after that"))
+        } else {
+            return None;
+        };
+        seen.or_else(|| self.changes.has_gap.then(|| "an undo may have restored it after the end of the files".into()))
     }
 
     /// A later version of the key that had the old elements, or whose elements are unknown.

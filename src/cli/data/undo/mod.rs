@@ -103,6 +103,7 @@ fn run(global: &Global, args: &UndoArgs, mut client: Client, range: Range) -> Re
     let summary = Summary { is_part, ..Summary::of(&plan, args) };
     report::print_steps(global, &plan, args)?;
     refusals::check_conflicts(&plan, args).inspect_err(|_| summary.print(global))?;
+    refusals::check_space(context, &plan)?;
     summary.announce();
     if args.dry_run {
         return Ok(Summary { changed: plan.totals.writes, ..summary }.conclude(global));

@@ -1,7 +1,7 @@
-//! Every reason for which an undo refuses, in the order of the checks. A refusal comes before the first write, so it changes
-//! nothing.
+//! The checks between the stages, in their order. A refusal comes before the first write, so it changes nothing.
 //!
-//! Not here: the conflicts of single keys (`decide`), a source that ends the reading (`read`), and a lack of memory (`memory`).
+//! An undo also refuses for the conflicts of single keys (`decide`), a source that ends the reading (`read`), revisions that
+//! are only a part of a write or flush (`read/cuts.rs`), and a lack of memory (`memory`).
 
 use super::args::UndoArgs;
 use super::changes::Changes;
@@ -15,7 +15,7 @@ use crate::cli::data::history::OTHER_SOURCES;
 use crate::cli::data::show::confirm;
 use crate::cli::data::sweeps::{Sweep, UNKNOWN_PREFIX};
 use crate::cli::temp_dir::temp_dir;
-use crate::cli::{CliError, CliResult, Exit};
+use crate::cli::{CliError, CliResult, Exit, du};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -37,6 +37,8 @@ Choose how to go on:
   --into db=N  writes the old keys to an empty database, where a second worker can drain them
   --force      prefers the old state, and overwrites what is in its way
   --partial    skips the conflicts, and restores the other keys";
+const IF_GAP: &str = "the files end before the nodes' history begins, so they cannot show an earlier undo. Name newer files, \
+                      such as the directory of a running node, or add --force if there was no such undo";
 /// A node writes the restored keys into its log, and then into a snapshot.
 const NODE_COPIES: u64 = 2;
 
@@ -155,9 +157,7 @@ fn check_target(changes: &Changes, db: u8, is_forced: bool) -> CliResult<()> {
     let doubt = match changes.target_used_in {
         _ if is_forced => return Ok(()),
         Some(revision) => format!("database {db} got a key in revision {revision}"),
-        None if changes.has_gap && changes.tracks.iter().any(|(_, track)| track.held_collection()) => {
-            format!("neither the files nor the history show what database {db} has held lately")
-        }
+        None if changes.has_gap => format!("neither the files nor the history show what database {db} has held lately"),
         None => return Ok(()),
     };
     let risk = "If an earlier undo has filled it, its jobs would run twice";
@@ -175,6 +175,9 @@ pub(super) fn check_flushed_collections(plan: &Plan) -> CliResult<()> {
 /// `undo-is-whole`
 pub(super) fn check_conflicts(plan: &Plan, args: &UndoArgs) -> CliResult<()> {
     let conflicts = plan.totals.conflicts;
+    if conflicts > 0 && plan.decisions.changes.has_gap && !args.force {
+        print_error(IF_GAP);
+    }
     if conflicts > 0 && !args.partial {
         Err(of_conflicts(conflicts, args.dry_run))
     } else {
@@ -187,23 +190,22 @@ pub(super) fn of_conflicts(conflicts: u64, is_dry: bool) -> CliError {
     CliError::new(Exit::No, format!("nothing {verb} changed, because of {}. {WAYS_ON}", counted(conflicts, "conflict")))
 }
 
-/// Checks that the user wants the writes, and that nothing foreseeable will stop them halfway.
-pub(super) fn check_writes(client: &mut Client, plan: &Plan, args: &UndoArgs) -> CliResult<()> {
-    let totals = &plan.totals;
-    if totals.writes > 0 && must_ask(args) && !confirm(&format!("Change {}?", counted(totals.writes, "key")))? {
-        return Err(CliError::new(Exit::No, "nothing was changed"));
-    }
-
+/// Checks that neither the quota nor a limit will stop the writes halfway.
+pub(super) fn check_space(context: &mut Context<'_>, plan: &Plan) -> CliResult<()> {
     // One transaction is refused as a whole by the cluster.
-    let status = node_status(client).unwrap_or_default();
-    if totals.transactions() > 1 && !args.partial {
-        check_quota(totals.peak_growth(), &status)?;
-        if status.users.as_deref() != Some("off") {
-            check_rights(client, plan)?;
-        }
+    if plan.totals.transactions() <= 1 || context.args.partial {
+        return Ok(());
     }
-    if totals.bytes >= JOURNAL_FILE_BYTES_MIN {
-        check_disk(&temp_dir(), totals.bytes, &status).map_err(of_unsaved_journal)?;
+    check_quota(plan.totals.growth.peak(), &node_status(&mut context.client).unwrap_or_default())?;
+
+    // If no node names the limits, the writes themselves report a full one.
+    let prefix = plan.decisions.changes.selection.written_range().start;
+    let limits = du::limits(context.global, &prefix).unwrap_or_default();
+    for (limit, growth) in limits.iter().zip(plan.growth_below(&limits)) {
+        if growth.peak() > limit.limit_bytes.saturating_sub(limit.used_bytes) {
+            let room = format!("the limit of {} for {}", round_size(limit.limit_bytes), limit.scope);
+            return Err(no_space(growth.peak(), &room, "delete keys there, raise it with `synod settings set`"));
+        }
     }
     Ok(())
 }
@@ -211,10 +213,29 @@ pub(super) fn check_writes(client: &mut Client, plan: &Plan, args: &UndoArgs) ->
 fn check_quota(bytes: u64, status: &StatusView) -> CliResult<()> {
     // A cache makes room by itself.
     let (Fit::Exceeds(quota), 1.., []) = (Fit::of(status, 0, bytes), bytes, &status.evict[..]) else { return Ok(()) };
-    let [bytes, quota] = [bytes, quota].map(round_size);
-    let why = format!("the old keys need {bytes}, which the quota of {quota} does not have free");
-    let ways_on = "delete keys, raise --quota, or restore fewer with --prefix";
-    Err(CliError::not_done(format!("nothing was changed, because {why}; {ways_on}")))
+    Err(no_space(bytes, &format!("the quota of {}", round_size(quota)), "delete keys, raise --quota"))
+}
+
+fn no_space(bytes: u64, room: &str, ways_on: &str) -> CliError {
+    let why = format!("the old keys need {}, which {room} does not have free", round_size(bytes));
+    CliError::not_done(format!("nothing was changed, because {why}; {ways_on}, or restore fewer with --prefix"))
+}
+
+/// Checks that the user wants the writes, and that nothing else that is foreseeable will stop them halfway.
+pub(super) fn check_writes(client: &mut Client, plan: &Plan, args: &UndoArgs) -> CliResult<()> {
+    let totals = &plan.totals;
+    if totals.writes > 0 && must_ask(args) && !confirm(&format!("Change {}?", counted(totals.writes, "key")))? {
+        return Err(CliError::new(Exit::No, "nothing was changed"));
+    }
+
+    let status = node_status(client).unwrap_or_default();
+    if totals.transactions() > 1 && !args.partial && status.users.as_deref() != Some("off") {
+        check_rights(client, plan)?;
+    }
+    if totals.bytes >= JOURNAL_FILE_BYTES_MIN {
+        check_disk(&temp_dir(), totals.bytes, &status).map_err(of_unsaved_journal)?;
+    }
+    Ok(())
 }
 
 fn check_rights(client: &mut Client, plan: &Plan) -> CliResult<()> {

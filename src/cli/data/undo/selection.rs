@@ -69,6 +69,11 @@ impl Mistake {
 }
 
 impl Selection {
+    /// The keys that the undo may write.
+    pub(super) fn written_range(&self) -> Range {
+        self.target.map_or(self.range.clone(), |db| Range::of_prefix(database::prefix(db)))
+    }
+
     pub(super) fn covers(&self, key: &[u8]) -> bool {
         self.range.contains(key) && self.db.is_none_or(|db| database::owner(key) == Some(db))
     }

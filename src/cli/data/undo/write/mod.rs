@@ -29,8 +29,6 @@ use synod_client::ClusterId;
 use synod_client::blocking::Error;
 use synod_command::console::{counted, print_error, print_note, signals};
 use synod_engine::kv::Tree;
-use synod_proto::kv::Range;
-use synod_redis::database;
 use writer::{EarlierRun, Stop, Tally, Writer};
 
 /// The settings of one run of the writes.
@@ -51,7 +49,7 @@ pub(super) fn begin(context: &mut Context<'_>, plan: Plan, summary: Summary) -> 
         cluster_id: context.client.cluster_id().map_or(0, ClusterId::get),
         request: crc32fast::hash(format!("{selection:?}").as_bytes()).into(),
         is_forced: context.args.force && selection.target.is_none(),
-        range: selection.target.map_or(selection.range.clone(), |db| Range::of_prefix(database::prefix(db))),
+        range: selection.written_range(),
         writes: plan.totals.writes,
         skipped: summary.skipped,
         is_part: summary.is_part,

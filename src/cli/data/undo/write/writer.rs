@@ -175,9 +175,7 @@ impl Writer<'_, '_> {
     pub(super) fn may_be_restored(&self, open: &Open) -> bool {
         let may_be_written = match &self.run.earlier {
             Some(_) if self.run.is_forced || open.write.content.is_none() => false,
-            Some(EarlierRun::Wrote(keys)) => {
-                keys.contains(&open.write.key) && (open.was_sent || open.write.phase.has_queues())
-            }
+            Some(EarlierRun::Wrote(keys)) => keys.contains(&open.write.key),
             Some(EarlierRun::Unknown) => open.was_sent,
             None => false,
         };
