@@ -130,6 +130,29 @@ fn unchanged_file_keeps_what_commands_have_changed() {
 }
 
 #[test]
+fn deployment_of_a_file_that_was_applied_by_hand_widens_no_rights() {
+    let secured = Secured::start(1, &["bob read"], &[]);
+    let new = fs::read_to_string(&secured.users_file).expect("it exists") + "eve no-secret\n";
+    let deploy = || admin(&secured.cluster, "user apply - --if-changed").run_with(&new).reports(0, "has not changed");
+    admin(&secured.cluster, "user apply -").run_with(&new).ok();
+    admin(&secured.cluster, "user set-rights bob read=pub/").run().ok();
+    deploy();
+    admin(&secured.cluster, "user list").run().shows(0, "read=pub/");
+
+    // It now counts as deployed, also after another file.
+    admin(&secured.cluster, "user apply -").run_with(new.clone() + "ann no-secret\n").ok();
+    deploy();
+}
+
+#[test]
+fn deployment_turns_users_on_again() {
+    let secured = Secured::start(1, &["bob read"], &[]);
+    admin(&secured.cluster, "user remove --all --yes").run().ok();
+    admin(&secured.cluster, "user apply --if-changed").arg(&secured.users_file).run().shows(0, "add bob");
+    assert_eq!(names(&secured.cluster), "admin bob");
+}
+
+#[test]
 fn voter_lets_an_operator_back_in() {
     let secured = Secured::start(1, &["ops admin"], &[]);
     admin(&secured.cluster, "user remove admin").run().reports(3, "its own sender");

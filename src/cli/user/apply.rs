@@ -27,7 +27,8 @@ pub(super) struct ApplyArgs {
     /// Let the file bring back removed users, whose certificates then work again, and dropped secrets
     #[arg(long)]
     reuse_name: bool,
-    /// Do nothing if the last run with this flag had the same file, or before `synod finish-upgrade`. For a step of every deployment
+    /// Keep the users if the last run, or the last one with this flag, had the same file, unless users are off. Do nothing
+    /// before `synod finish-upgrade`. For a step of every deployment
     #[arg(long)]
     if_changed: bool,
     #[command(flatten)]
@@ -51,22 +52,21 @@ pub(super) fn run(global: &Global, args: &ApplyArgs) -> CliResult {
     let slot = editor.update(stored, subject, |config| {
         let before = users_of(config)?;
         changes.clear();
-        is_skipped = args.if_changed && before.was_deployed_last(&wanted);
-        if is_skipped {
-            return Ok(config.clone());
-        }
         if before.users().is_none() {
             check_tls(global)?;
         }
 
+        // A deployment that has a users file never leaves the cluster open.
+        let may_skip = args.if_changed && before.users().is_some();
+        is_skipped = may_skip && (before.was_deployed_last(&wanted) || before.was_applied_last(&wanted));
+
         let mut after = before.clone();
-        let reuse = reuse_of(args.reuse_name);
-        let applied = if args.if_changed {
-            after.deploy(&text, reuse)
-        } else {
-            after.apply(&text, reuse)
-        };
-        applied.map_err(|error| refusal(&name, &error))?;
+        if !is_skipped {
+            after.apply(&text, reuse_of(args.reuse_name)).map_err(|error| refusal(&name, &error))?;
+        }
+        if args.if_changed && after.was_applied_last(&wanted) {
+            after.note_deployed();
+        }
         changes = after.changes_since(&before);
         Ok(if args.dry_run { config.clone() } else { with_users(config, &after) })
     })?;

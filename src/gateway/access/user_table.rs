@@ -79,7 +79,8 @@ impl UserTable {
     /// The first users of a cluster whose nodes have a users file with this text.
     pub fn founded_by(file: &str) -> Result<UserTable, UserTableError> {
         let mut table = UserTable::default();
-        table.deploy(file, Reuse::Allow)?;
+        table.apply(file, Reuse::Allow)?;
+        table.note_deployed();
         Ok(table)
     }
 
@@ -146,11 +147,9 @@ impl UserTable {
         Ok(())
     }
 
-    /// As [`UserTable::apply`], and remembers the file as that of the deployment.
-    pub fn deploy(&mut self, file: &str, reuse: Reuse) -> Result<(), UserTableError> {
-        self.apply(file, reuse)?;
-        self.history.deployed = self.users.as_ref().map(Fingerprint::of_users);
-        Ok(())
+    /// Remembers the file that was applied last as that of the deployment. The users stay as they are.
+    pub fn note_deployed(&mut self) {
+        self.history.deployed = self.history.last_file.as_ref().map(Fingerprint::of_users);
     }
 
     /// Gives a restored cluster the users of this file, and the history in the comments of [`UserTable::to_file`]. So a
