@@ -133,7 +133,7 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
         written.map_err(target_refusal)?;
     }
     while let Some(target) = targets.pop_front() {
-        target.finish(needs_users_file).map_err(target_refusal)?;
+        target.finish(needs_users_file, &args.config).map_err(target_refusal)?;
     }
 
     notes.iter().for_each(print_note);
@@ -171,13 +171,16 @@ impl Target<'_> {
         Ok(Target { path, restore, owner })
     }
 
-    fn finish(self, needs_users_file: bool) -> Result<(), RestoreError> {
+    fn finish(self, needs_users_file: bool, flags: &ConfigFlags) -> Result<(), RestoreError> {
         let mut names = self.restore.names()?;
+        let disk = Disk::new(self.path);
         if needs_users_file {
-            let disk = Disk::new(self.path);
             let created = disk.create(USERS_NAME).and_then(|_| disk.sync_directory());
             created.map_err(|error| Failure::new("create", disk.path(USERS_NAME), error))?;
             names.push(USERS_NAME.into());
+        } else if flags.are_users_off() && self.path.join(USERS_NAME).exists() {
+            // An earlier run has had `--users FILE`.
+            disk.remove(USERS_NAME).map_err(|error| Failure::new("remove", disk.path(USERS_NAME), error))?;
         }
 
         if let Some(owner) = &self.owner {

@@ -104,7 +104,7 @@ impl ConfigFlags {
         self.users.as_deref().filter(|path| *path != Path::new(OF_BACKUP) && *path != Path::new(OFF))
     }
 
-    fn are_users_off(&self) -> bool {
+    pub(super) fn are_users_off(&self) -> bool {
         self.users.as_deref() == Some(Path::new(OFF))
     }
 }

@@ -39,7 +39,7 @@ pub enum LessSecure {
     #[error(
         "the cluster of the node in {0} has users, so the node must require TLS: give --tls-cert, --tls-key and --tls-ca, \
          without --tls-mode. To turn TLS off, first run `synod user remove --all` while this node is up, or \
-         repeat a restore with `--users off`"
+         repeat a restore with `--users off` into a new directory"
     )]
     UsersWithoutTls(String),
 }

@@ -154,3 +154,17 @@ fn backup_of_an_older_release_takes_its_users_from_the_nodes() {
     cluster.start_node(1).expect("it starts");
     cluster.wait_for_quorum(1);
 }
+
+#[test]
+fn repeated_restore_of_an_older_backup_can_turn_users_off() {
+    let place = directory();
+    let run = |line: &str| synod(line.split(' ')).current_dir(&place).run_with(golden_backup()).ok();
+    let needs_users = || place.path().join("data/NEEDS_USERS").exists();
+    fs::write(place.path().join("users"), "admin no-secret admin\n").expect("it can be written");
+
+    run("restore - --data-dir data --users users");
+    run("restore - --data-dir data");
+    assert!(needs_users(), "a forgotten flag opens no data");
+    run("restore - --data-dir data --users off");
+    assert!(!needs_users());
+}
