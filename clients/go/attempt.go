@@ -78,11 +78,9 @@ func (c *Client) connect(ctx context.Context, a *attempt) *Error {
 	}
 
 	if refusal := a.channel.refusal; refusal != nil {
-		borrowed := c.lanes.borrow(a.node)
-		if borrowed == nil {
+		if a.channel = c.lanes.borrow(a.lane, a.channel); a.channel.refusal != nil {
 			return refusal
 		}
-		a.channel = borrowed
 	}
 	if !c.binding.admits(a.channel.cluster) {
 		const cause = "the node belongs to cluster %s, but this client uses %s"

@@ -90,6 +90,12 @@ func (c *Client) endCensus(a *attempt, clusters map[string][]*channel, winner []
 		}
 		c.lanes[i].node.Store(int32(chosen.peer.index))
 	}
+
+	for node := range c.peers {
+		if ch := c.lanes[callLane].openChannel(node); ch != nil && int32(node) != c.lanes[callLane].node.Load() {
+			ch.drain(nil)
+		}
+	}
 	return nil
 }
 

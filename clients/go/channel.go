@@ -18,6 +18,8 @@ const (
 	// starts, so the bytes alone would interrupt every catch-up.
 	unreadBytesMax = 1 << 20
 	unreadTimeMax  = 100 * time.Millisecond
+	// With so much unsent, a canceled call retires its channel. Otherwise, later calls would queue behind dead ones.
+	unsentBytesMax = 1 << 20
 	// A channel does not keep the memory of larger requests.
 	keptBytesMax = 4 << 20
 )
@@ -57,6 +59,7 @@ type channel struct {
 	calls         map[uint64]*call
 	lastID        uint64
 	output, spare []byte
+	writingBytes  int
 	hasWriter     bool
 	hasReader     bool
 	readingFor    *call // nil unless the reader is a caller
@@ -135,9 +138,11 @@ func (ch *channel) write() {
 	data := ch.output
 	ch.output = ch.spare[:0]
 	ch.spare = nil
+	ch.writingBytes = len(data)
 	ch.mutex.Unlock()
 	_, err := ch.conn.Write(data)
 	ch.mutex.Lock()
+	ch.writingBytes = 0
 
 	if err != nil {
 		ch.close(ch.peer.failure(ErrUnknownOutcome, "network", err))
@@ -285,6 +290,9 @@ func (ch *channel) abandon(call *call, err *Error) {
 	if call.waits {
 		ch.output = appendFrame(ch.output, frameCancel, call.id, func(out []byte) []byte { return out })
 		ch.flushSoon()
+	} else if ch.writingBytes+len(ch.output) > unsentBytesMax {
+		ch.isSpent.Store(true)
+		ch.isDraining = true
 	}
 	if call == ch.readingFor {
 		ch.socket.SetReadDeadline(programStart)

@@ -101,3 +101,25 @@ func FuzzEvents(f *testing.F) {
 		}
 	})
 }
+
+func TestCanceledCallsLeaveNoBacklog(t *testing.T) {
+	client := clientOf(t, node(t, healthy))
+	ch := client.channel(&client.lanes[callLane], 0, timeoutMax)
+	<-ch.opened
+	ch.mutex.Lock()
+	ch.hasWriter = true // as if the link took nothing more
+	ch.mutex.Unlock()
+
+	ended, cancel := context.WithCancel(background)
+	cancel()
+	r := request{method: methodPut, body: strings.Repeat("x", smallBytesMax)}
+	for range 2 * unsentBytesMax / smallBytesMax {
+		if sent := (&call{changed: make(chan struct{}, 1), end: never}); ch.begin(sent, &r) {
+			ch.next(ended, sent)
+		}
+	}
+	if !ch.isSpent.Load() {
+		t.Fatal("later calls would wait behind the canceled ones")
+	}
+	expect(t, errorOf(client.Get(background, "a")), nil)
+}

@@ -55,9 +55,6 @@ func (c *Client) GetStale(ctx context.Context, key string) (Entry, error) {
 // GetAt reads a key as it was at a revision. If no node has that revision any more, the error is [ErrCompacted].
 func (c *Client) GetAt(ctx context.Context, key string, revision int64) (Entry, error) {
 	entry, _, err := c.get(ctx, "/v1/keys/?"+at(revision), key)
-	if err == nil {
-		entry.Revision = revision
-	}
 	return entry, err
 }
 

@@ -65,7 +65,7 @@ func New(config Config) (*Client, error) {
 	urls, c.usesEndpoints = config.addresses()
 	for index, text := range urls {
 		address, err := parseURL(text)
-		if err != nil && c.usesEndpoints {
+		if c.usesEndpoints && (err != nil || address.Port() == "") {
 			return nil, errors.New("synod: SYNOD_ENDPOINTS is not a list such as db1:7001,db2:7001")
 		} else if err != nil {
 			return nil, fmt.Errorf("synod: %w", err)
@@ -89,10 +89,10 @@ func New(config Config) (*Client, error) {
 
 // addresses returns the URLs to use, and reports whether they are those of the nodes' main ports.
 func (config Config) addresses() ([]string, bool) {
-	endpoints := os.Getenv("SYNOD_ENDPOINTS")
+	endpoints := strings.Fields(strings.ReplaceAll(os.Getenv("SYNOD_ENDPOINTS"), ",", " "))
 	if len(config.URLs) > 0 {
 		return config.URLs, false
-	} else if urls := os.Getenv("SYNOD_URLS"); urls != "" || endpoints == "" {
+	} else if urls := os.Getenv("SYNOD_URLS"); urls != "" || len(endpoints) == 0 {
 		return strings.Split(cmp.Or(urls, defaultURLs), ","), false
 	}
 
@@ -100,11 +100,10 @@ func (config Config) addresses() ([]string, bool) {
 	if config.TLS != nil || os.Getenv("SYNOD_TLS_CA") != "" {
 		scheme = "https://"
 	}
-	var urls []string
-	for endpoint := range strings.SplitSeq(endpoints, ",") {
-		urls = append(urls, scheme+strings.TrimSpace(endpoint))
+	for i := range endpoints {
+		endpoints[i] = scheme + endpoints[i]
 	}
-	return urls, true
+	return endpoints, true
 }
 
 func parseURL(text string) (*url.URL, error) {

@@ -75,14 +75,17 @@ func (l *lane) openChannel(node int) *channel {
 	return nil
 }
 
-// borrow returns any open channel to a node, or nil. So a lock lasts at a node that admits no further connection.
-func (all *lanes) borrow(node int) *channel {
-	for i := range all {
-		if ch := all[i].openChannel(node); ch != nil {
+// borrow replaces a refused channel with another lane's, if it can. So a lock lasts at a node that admits no further
+// connection. Large requests share no channel, because they would delay renewals.
+func (all *lanes) borrow(own *lane, refused *channel) *channel {
+	node := refused.peer.index
+	for i := range bulkLane {
+		if ch := all[i].openChannel(node); ch != nil && own != &all[bulkLane] && refused.refusal.kind == ErrUnavailable {
+			own.channels[node].CompareAndSwap(refused, ch)
 			return ch
 		}
 	}
-	return nil
+	return refused
 }
 
 // drain closes each channel as soon as it is idle.

@@ -82,7 +82,7 @@ func (l *Lease) extend(sent instant) {
 
 func (l *Lease) end(cause error) {
 	l.cancel(cause)
-	l.client.renewals.put(l)
+	l.client.renewals.remove(l)
 }
 
 // Release revokes the lease, which deletes its keys. It takes no context, so that it also works in a program that is

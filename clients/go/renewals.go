@@ -21,7 +21,7 @@ var errGone = fmt.Errorf("%w: it has expired or was deleted", ErrLost)
 // renewals has the leases that are alive, by their TTL, so that a short one never waits behind longer ones.
 type renewals struct {
 	mutex sync.Mutex
-	byTTL map[time.Duration]map[*Lease]bool // true: a renewal is under way
+	byTTL map[time.Duration]map[*Lease]bool
 }
 
 // add reports whether the caller must start the ticks of this TTL.
@@ -32,21 +32,14 @@ func (r *renewals) add(l *Lease) bool {
 	if isFirst {
 		r.byTTL[l.ttl] = map[*Lease]bool{}
 	}
-	r.byTTL[l.ttl][l] = false
+	r.byTTL[l.ttl][l] = true
 	return isFirst
 }
 
-// put returns leases after their renewal or their end.
-func (r *renewals) put(leases ...*Lease) {
+func (r *renewals) remove(l *Lease) {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
-	for _, l := range leases {
-		if l.ctx.Err() == nil {
-			r.byTTL[l.ttl][l] = false
-		} else {
-			delete(r.byTTL[l.ttl], l)
-		}
-	}
+	delete(r.byTTL[l.ttl], l)
 }
 
 // takeDue returns the leases to renew now. If none is alive, the ticks must end.
@@ -55,11 +48,10 @@ func (r *renewals) takeDue(ttl time.Duration) (due []*Lease, goesOn bool) {
 	defer r.mutex.Unlock()
 	// Half a tick of tolerance keeps leases that were renewed together at the same tick.
 	latest := now() - ttl/100*renewAfter + ttl/ticksPerTTL/2
-	for l, isUnderWay := range r.byTTL[ttl] {
+	for l := range r.byTTL[ttl] {
 		if l.ctx.Err() != nil {
 			delete(r.byTTL[ttl], l)
-		} else if !isUnderWay && instant(l.renewed.Load()) <= latest {
-			r.byTTL[ttl][l] = true
+		} else if instant(l.renewed.Load()) <= latest {
 			due = append(due, l)
 		}
 	}
@@ -76,9 +68,11 @@ func (c *Client) tick(ttl time.Duration) {
 		if !goesOn {
 			return
 		}
+		var requests sync.WaitGroup
 		for some := range slices.Chunk(due, holdsPerRequest) {
-			go c.renew(some)
+			requests.Go(func() { c.renew(some) })
 		}
+		requests.Wait()
 	}
 }
 
@@ -100,7 +94,6 @@ func (c *Client) renew(leases []*Lease) {
 			l.end(fmt.Errorf("%w: %v", ErrLost, err))
 		}
 	}
-	c.renewals.put(leases...)
 }
 
 // sendRenewals returns a time before the new TTLs began, and the indexes of the holds that have ended.

@@ -145,6 +145,10 @@ func (c *Client) plan(r *request, state retryState, current, closing, deadline i
 		a.end = closing
 	case state.isWrite:
 		a.namedFor = deadline - current + time.Second
+		// Time must remain to settle it, but a short deadline is no reason to leave a healthy node.
+		if len(r.body) <= smallBytesMax && closing-current >= silenceMin {
+			a.end = closing
+		}
 	}
 
 	a.lane = c.laneOf(r)

@@ -93,12 +93,9 @@ func TestLostAnswerIsUnknown(t *testing.T) {
 func TestWriteIsSettledBeforeItsContextEnds(t *testing.T) {
 	ctx, cancel := context.WithTimeout(background, 2*time.Second)
 	defer cancel()
-	var calls atomic.Int32
 	client := clientOf(t, node(t, func(s served) {
 		if s.settles {
 			s.refuse(409, "never_ran")
-		} else if calls.Add(1) == 1 {
-			s.conn.Close()
 		}
 	}))
 	expect(t, errorOf(client.Incr(ctx, "a", 1)), ErrUnavailable)

@@ -31,8 +31,9 @@ def test_urls_win_over_endpoints(start: Start, key: str) -> None:
 
 
 def test_malformed_endpoints_name_their_variable(start: Start, cluster: Cluster) -> None:
-    reply = start(SYNOD_URLS="", SYNOD_ENDPOINTS=cluster.urls()).receive()
-    assert reply["error"] == "exited" and "SYNOD_ENDPOINTS" in reply["code"]
+    for endpoints in (cluster.urls(), cluster.host):
+        reply = start(SYNOD_URLS="", SYNOD_ENDPOINTS=endpoints).receive()
+        assert reply["error"] == "exited" and "SYNOD_ENDPOINTS" in reply["code"]
 
 
 @pytest.mark.parametrize("port", OLD_PORTS)

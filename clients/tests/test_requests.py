@@ -46,8 +46,10 @@ def test_write_in_doubt_is_settled_before_its_deadline(start):
     def answer(call):
         return refusal(409, "never_ran") if call.settles else None
 
-    with scripted(LOST, answer) as (url, _):
-        assert start(url, timeout_ms=3000)("put", "k")["error"] == "unavailable"
+    # The second timeout ends before the first attempt would.
+    for first, timeout_ms in [(LOST, 3000), (None, 2000)]:
+        with scripted(first, answer) as (url, _):
+            assert start(url, timeout_ms=timeout_ms)("put", "k")["error"] == "unavailable"
 
 
 def test_lost_call_is_repeated(start, cluster, key):
