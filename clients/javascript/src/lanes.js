@@ -15,8 +15,8 @@ export const LANE = { calls: 0, leases: 1, watches: 2, bulk: 3 };
 const CHANNEL_AGE_MS_MIN = 250;
 // After the first answer, the census waits so long for the others, or as long again as that one took.
 const CENSUS_PATIENCE_MS = 250;
-// Once a cluster has won, the census waits so long for its leader.
-const LEADER_PATIENCE_MS = 5;
+// Once a cluster has won, the census waits so long for its leader and the first URL. Handshakes end in any order.
+const PREFERENCE_MS = 50;
 
 export class Lanes {
   /** Where the requests of each lane begin. */
@@ -117,7 +117,8 @@ export class Lanes {
     await untilOne(dials, ({ cluster }) => cluster !== '');
     const patienceMs = Math.max(CENSUS_PATIENCE_MS, performance.now() - channels[0].began);
     await wait(patienceMs, undefined, untilOne(dials, hasMajority));
-    await wait(LEADER_PATIENCE_MS, undefined, untilOne(dials, (channel) => channel.hasLeader && hasMajority(channel)));
+    const leader = untilOne(dials, (channel) => channel.hasLeader && hasMajority(channel));
+    await wait(PREFERENCE_MS, undefined, Promise.all([leader, dials[0].refusal]));
 
     const winners = channels.filter(split(dials) ? hasMajority : ({ cluster }) => cluster !== '');
     if (winners.length > 0) {

@@ -178,8 +178,10 @@ test('a waiter that gives up passes a silent node', { timeout: 30_000 }, async (
 });
 
 test('calls begin at the leader, and watches at the first URL', async (t) => {
-  const first = await node(t, (call) => (call.path.startsWith('/v1/watch') ? event(EVENT.change, 7) : entry('first')));
-  const client = new Client([first, await node(t, () => entry('leader'), { leads: true })]);
+  t.mock.method(globalThis, 'setTimeout', () => setInterval(() => {}, 60_000).unref()); // no patience ends
+  const first = await node(t, () => event(EVENT.change, 7), { delayMs: 20 });
+  const follower = await node(t, () => event(EVENT.change, 8));
+  const client = new Client([first, follower, await node(t, () => entry('leader'), { leads: true })]);
   assert.equal((await client.get('a')).value, 'leader');
 
   const events = client.watch('a');

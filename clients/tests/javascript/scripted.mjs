@@ -1,6 +1,7 @@
 // A server in the place of a node, which accepts channels.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Cursor, FRAME, checksum, frameOf } from '../../javascript/src/frames.js';
 
 const METHODS = [undefined, 'GET', 'PUT', 'POST', 'DELETE'];
@@ -48,9 +49,9 @@ async function serve(frame, socket, answer) {
 }
 
 /** Returns the URL of a node that sends what `answer` returns, as bytes or JSON, and stays silent if that is nothing. */
-export async function node(t, answer = done, { secret, leads = false, channelsMax = Infinity } = {}) {
+export async function node(t, answer = done, { secret, leads = false, channelsMax = Infinity, delayMs = 0 } = {}) {
   let channels = 0;
-  const server = createServer().on('upgrade', ({ headers }, socket) => {
+  const server = createServer().on('upgrade', async ({ headers }, socket) => {
     t.after(() => socket.destroy());
     socket.on('error', () => {});
     if (++channels > channelsMax) return socket.destroy();
@@ -58,6 +59,7 @@ export async function node(t, answer = done, { secret, leads = false, channelsMa
       return socket.end('HTTP/1.1 401 -\r\n\r\n{"error": "unauthorized", "outcome": "not_done"}');
     }
 
+    if (delayMs) await sleep(delayMs);
     socket.write('HTTP/1.1 101 -\r\nConnection: Upgrade\r\nUpgrade: synod\r\n');
     socket.write(`Synod-Cluster: ${CLUSTER}\r\nSynod-Log-Time: 1\r\nSynod-Leader: ${leads}\r\n\r\n`);
     let input = Buffer.alloc(0);
