@@ -57,11 +57,13 @@ pub(super) fn seats(api: &mut Api<'_>) {
     let [first, second, third] =
         leases.each_ref().map(|lease| api.post(JOB, &[], &json!({ "lease": lease, "holders": 2 })).ok());
     assert_eq!([&first["seat"], &second["key"], &third["held"]], [&json!(1), &json!("lock/job,seat=2"), &json!(false)]);
+    api.put(&format!("/v1/leases/{}", leases[2]), "").ok();
     revoke(api, &leases[2]);
 
     let [first_path, second_path] =
         [&first, &second].map(|held| format!("/v1/holds/{}", held["hold"].as_str().unwrap()));
     assert_eq!(api.put(&first_path, "").ok()["held"], true);
+    assert_eq!(api.put(&format!("/v1/leases/{}", leases[0]), "").error(), "400 bad_request");
     assert_eq!(api.get(&format!("{first_path}?wait_ms=1")).ok()["held"], true);
     api.send("DELETE /v1/keys/lock/job,seat=1", &[], "").ok();
     assert_eq!(api.put(&first_path, "").error(), "409 lost");

@@ -6,7 +6,9 @@ use super::holds::Hold;
 use super::idempotency::Idempotency;
 use super::json::{self, Object, bytes_field};
 use super::list::limit_of;
+use super::locks::has_seat;
 use super::response::{ApiError, Response};
+use crate::access::Right;
 use bytes::Bytes;
 use serde::Deserialize;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Done, LeaseInfo, LeaseQuery, Range, Txn};
@@ -67,6 +69,16 @@ fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError>
 impl Call for Change {
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let action = self.action.take().map_or_else(|| new_lease(&body, facts), Ok)?;
+        // `gate-outlives-seats`: this renewal would leave out the gate.
+        if let Action::KeepAlive { lease } = &action
+            && facts.context.authorize(Right::Write(lease)).is_ok()
+            && has_seat(lease, facts.machine.state())
+        {
+            return Err(ApiError::bad_request(
+                "this lease holds a seat of a lock, so renew it with PUT /v1/holds/HOLD",
+            ));
+        }
+
         self.action = Some(action.clone());
         Ok(CallStep::txn(Txn::of(action)))
     }

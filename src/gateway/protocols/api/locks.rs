@@ -13,8 +13,9 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};
-use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, holders_in, key_of};
+use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, holders_in, key_of, seat_key};
 use synod_client::{Cause, End, Failure, lease};
+use synod_engine::kv::State;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Answer, KeyChange, Txn};
@@ -96,6 +97,25 @@ pub(super) fn lock(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         })),
         _ => Err(ApiError::bad_request(format!("a lock name must have 1 to {NAME_BYTES_MAX} bytes"))),
     }
+}
+
+fn claim_id(lease: &[u8]) -> u64 {
+    hash(&[lease]) as u64
+}
+
+/// Whether this node's state shows a seat that a request has taken with this lease.
+pub(super) fn has_seat(lease: &[u8], state: &State) -> bool {
+    let Some(rest) = lease.strip_prefix(PREFIX.as_bytes()) else { return false };
+    let mark = format!("id={:016x}-", claim_id(lease));
+    let value_of = |key: Bytes| Some(state.read(&key).ok()??.value);
+    let is_own = |value: Bytes| value.windows(mark.len()).any(|part| part == mark.as_bytes());
+
+    // The lease's id begins with the lock's name and a slash, and that name may have slashes too.
+    let mut names = (0..rest.len()).filter(|end| rest[*end] == b'/').map(|end| &rest[..end]);
+    names.any(|name| {
+        let holders = value_of(key_of(name)).and_then(|gate| holders_in(&gate)).unwrap_or(0);
+        (1..=holders.min(HOLDERS_MAX)).filter_map(|seat| value_of(seat_key(name, seat))).any(is_own)
+    })
 }
 
 /// Reads the body of a request for the lock with this key.
@@ -243,7 +263,7 @@ impl Acquire {
     }
 
     fn claim_id(&self) -> u64 {
-        hash(&[&self.wanted.lease]) as u64
+        claim_id(&self.wanted.lease)
     }
 
     /// Handles the answers to the first transaction, which has renewed the lease and read the lock. Responds at once if
