@@ -13,7 +13,7 @@ use synod::client::{Options, Security};
 use synod::paxos::NodeId;
 use synod_client::probe::Stream;
 use synod_gateway::access::{Reuse, User, UserTable};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_node::certs::Holder;
 
 /// The exit code of a command that was certainly not carried out.
@@ -177,7 +177,7 @@ fn diagnostics_show_no_user() {
 
 #[test]
 fn keyed_write_runs_once_while_users_are_turned_on_and_off() {
-    let mut cluster = start_cluster(1, &[TLS]);
+    let mut cluster = start_cluster(1, &[TLS, "--api-listen", API_ADDRESS]);
     let security = cluster.security().expect("it has certificates");
     let address = cluster.debug_address(1).to_string();
     let increment = |key: &str| {
