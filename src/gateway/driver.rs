@@ -157,7 +157,14 @@ impl Driver<'_> {
                 Some(machine) if !is_denied => machine.consensus().leader_hint(),
                 _ => None,
             };
-            let reply = Reply { outcome: answer.outcome, leader };
+            // A node without a cluster cannot know the users either, but what it waits for is the better advice.
+            let outcome = match (&answer.outcome, machine) {
+                (Outcome::NotDone { code: Code::NoQuorum, .. }, Some(machine)) if !machine.identity().is_founded() => {
+                    machine.check_own_state().err().unwrap_or(answer.outcome)
+                }
+                _ => answer.outcome,
+            };
+            let reply = Reply { outcome, leader };
 
             if answer.is_watch {
                 let id = self.context.request_id(answer.request);

@@ -4,7 +4,7 @@ use crate::support::http::{Request, Response};
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::secured::{Secured, edit_users};
-use crate::support::{PATIENCE, SMALL, TLS, connect, start_cluster};
+use crate::support::{PATIENCE, SMALL, TLS, connect, prepare, start_cluster};
 use rustix::process::Signal;
 use std::fs;
 use std::io::{BufReader, Read, Write};
@@ -196,4 +196,13 @@ fn keyed_write_runs_once_while_users_are_turned_on_and_off() {
         Ok(())
     });
     assert_eq!([increment("before"), increment("between"), increment("after")], [1, 2, 3]);
+}
+
+#[test]
+fn node_without_a_cluster_says_so_although_it_knows_no_users() {
+    let mut cluster = prepare(3, &[TLS]);
+    cluster.start_node(1).expect("it starts");
+    cluster.wait_for_line(&["listening on"]);
+    let line = ["--endpoints", &cluster.address(1).to_string(), "--timeout=2s", "get", "color"];
+    cluster.synod(line).run().reports(NOT_DONE, "not_founded");
 }
