@@ -54,6 +54,7 @@ impl Load {
             settings.cache_bytes = 1 << 10;
             settings.batch_bytes = WINDOW_BYTES / 2;
             settings.window_bytes = WINDOW_BYTES;
+            settings.part_bytes = WINDOW_BYTES;
             settings.backlog_bytes = BACKLOG_BYTES;
         });
         for node in cluster.ids() {

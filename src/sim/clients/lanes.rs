@@ -7,11 +7,13 @@ use super::loads;
 use crate::administrator;
 use crate::cache;
 use crate::cluster::Cluster;
+use crate::faults::FaultSet;
 use crate::network::Host;
 use crate::report::Violation;
 use crate::report::narrate;
 use std::time::Duration;
-use synod_client::{Cause, End};
+use synod_client::{Cause, End, Input};
+use synod_paxos::time::Time;
 use synod_proto::kv::Op;
 use synod_proto::wire::Code;
 
@@ -22,6 +24,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 const LAST_REQUESTS: u32 = 2;
 /// Fewest requests of a whole run. If faults prevented most requests, more follow after the faults.
 const REQUESTS: u64 = 220;
+/// In a run without faults, every operation must end with an answer. So no deadline passes while the cluster is founded.
+const FOUNDING: Duration = Duration::from_secs(1);
 
 /// What the lanes of all ordinary clients owe after the faults.
 #[derive(Debug, Default)]
@@ -63,8 +67,11 @@ impl Program for Lanes {
         }
 
         let has_leases = cluster.options.has_leases();
-        let (op, input) =
+        let (op, mut input) =
             cluster.clients[client].next(lane, cluster.now, patience, has_leases, &mut library.unknown_writes);
+        if let (Input::Submit { deadline, .. }, FaultSet::NONE) = (&mut input, cluster.options.faults) {
+            *deadline = (*deadline).max(Time::ZERO + FOUNDING);
+        }
         library.record_begin(cluster, client, lane, &op)?;
         cluster.log_at(Host::Client(client), || format!("begins operation {id}: {}", narrate::operation(&op)));
 
