@@ -1,17 +1,18 @@
 // Requests to the node, and who makes them. A user's secret exists only here.
 //
-// `page-has-one-user`: The node names the user in its responses. If one names another user than the earlier ones, no view gets
-// it, and the page is loaded again. So no view has to know how to forget its data.
+// `page-has-one-user`: The node names the user in its responses, with a checksum of their rights. If either differs from the
+// earlier ones, no view gets the response, and the page is loaded again. So no view has to know how to forget its data.
 
 /** The name under which the tab's storage carries a secret from the end of one page to the start of the next. */
 const HANDED_SECRET = "synod-secret";
 
 /**
  * `user`: whose data the page holds. It is empty in a cluster without users, and null before the first response.
+ * `rights`: the checksum of that user's rights. `refusal`: why the node no longer accepts the page's requests.
  * `isAccepted`: the node knows the sender of the page's requests. `isReplaced`: the page is about to go, for another user.
  * `tab`: the view that is open, with `element`, `open` and `close`. `clusterName`: empty for the default name.
  */
-const session = { secret: null, user: null, isAccepted: false, isReplaced: false, tab: null, clusterName: "" };
+const session = { secret: null, user: null, rights: null, refusal: "", isAccepted: false, isReplaced: false, tab: null, clusterName: "" };
 
 /** The node wants a user, or another one. */
 class Refusal extends Error {}
@@ -25,17 +26,23 @@ async function request(path, options = {}) {
   // The response to an earlier secret says nothing about the current one.
   if (secret !== session.secret) throw new Error("the user has changed");
   if (response.status === 401 && /^Bearer/.test(response.headers.get("WWW-Authenticate"))) {
+    // Later requests go without the secret, so only this one can tell the reason.
+    if (session.isAccepted && session.user !== "") session.refusal = `The user ${session.user} was removed, or its credentials have changed.`;
+    else if (secret) session.refusal = "No user has this secret.";
     session.secret = null;
     setAccepted(false);
-    throw new Refusal(secret ? "No user has this secret." : "");
+    throw new Refusal(session.refusal);
   }
   if (response.status === 401 || response.type === "opaqueredirect") throw new Error("a proxy wants a login: reload this page");
 
   // A response without the header, such as a proxy's own error, says nothing about the user.
   const user = response.headers.get("Synod-User");
   if (user === null) return response;
+  const rights = response.headers.get("Synod-Rights") ?? session.rights;
   session.user ??= user;
-  if (user !== session.user) return replacePage();
+  session.rights ??= rights;
+  if (user !== session.user || rights !== session.rights) return replacePage();
+  session.refusal = "";
   setAccepted(true);
   return response;
 }
@@ -118,6 +125,7 @@ function startSession() {
     // Anything else cannot be sent in a header.
     if (!/^[!-~]+$/.test(secret)) return say(byId("door-problem"), "This is not a secret. A secret is syn_ and 32 more characters.");
     session.secret = secret;
+    setAccepted(false);
     openTab(session.tab);
   });
 }

@@ -203,11 +203,15 @@ impl HttpSession {
     }
 }
 
-/// The header by which the web UI notices a change of its user (`page-has-one-user`), with its line end. Its value is empty
-/// in a cluster without users. In one with users, an unknown client gets no header.
+/// The headers by which the web UI notices a change of its user or of their rights (`page-has-one-user`), with their line
+/// ends. The name is empty in a cluster without users. In one with users, an unknown client gets no header.
 pub(super) fn user_header(context: &Context<'_>) -> String {
     match context.user() {
-        Some(user) => format!("Synod-User: {}\r\n", user.name),
+        Some(user) => {
+            let grants = Vec::from_iter(user.grants.iter().map(ToString::to_string));
+            let checksum = crc32fast::hash(grants.join(" ").as_bytes());
+            format!("Synod-User: {}\r\nSynod-Rights: {checksum:08x}\r\n", user.name)
+        }
         None if context.shared.access.is_open() => "Synod-User: \r\n".into(),
         None => String::new(),
     }
@@ -260,7 +264,7 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor
     let entries = if redactor.is_none_or(Redactor::reads_all_keys) {
         page::entries::newest(node.machine, PAGE_SLOTS, shows_values)
     } else {
-        json!([])
+        Value::Null
     };
 
     TraceForm::Page {
@@ -328,7 +332,9 @@ fn index(config: &Config) -> Response {
 /// address, or one such as 0.0.0.0, on another host, because that would lead the browser to its own machine.
 fn page_address<'a>(member: &'a NodeRecord, own: &NodeRecord) -> Option<&'a str> {
     let host = |address: &'a str| split_port(address).map(|(host, _)| host.trim_matches(['[', ']']));
-    let is_local = host(&member.debug)?.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
+    let listens_at = host(&member.debug)?;
+    let is_local = listens_at.eq_ignore_ascii_case("localhost")
+        || listens_at.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
     let is_here =
         split_port(&own.advertise).map(|(host, _)| host) == split_port(&member.advertise).map(|(host, _)| host);
     (is_here || !is_local).then_some(&member.debug)
