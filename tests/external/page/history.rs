@@ -3,9 +3,11 @@
 use super::KEY;
 use super::browser::Browser;
 use super::keys::{API, click, click_row, start, wait_for_text};
+use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{PATIENCE, TestCluster, client};
 use serde_json::json;
+use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// Writes these values to a new key, and opens its history. Returns the rows of each change, the oldest first. They have a
 /// sign as in a patch, and marks in «».
@@ -77,6 +79,38 @@ fn small_mistakes_are_visible() {
     assert_eq!(changes[3][1], r#"+{"a":«2,»}"#);
     assert_eq!(changes[5][1], r"+ad\u{ad}min");
     assert!(changes[7][1].starts_with("+«9 x") && changes[7][1].ends_with("x 9»!"), "{}", changes[7][1]);
+}
+
+#[test]
+fn long_line_shows_a_change_in_its_middle() {
+    let (cluster, mut browser) = start(&API);
+    let filler = "some filler ".repeat(300);
+    let [old, new] = ["old", "new"].map(|age| format!("first_{age} {filler}middle_{age} {filler}last_{age}"));
+    let changes = differences(&cluster, &mut browser, "long", &[old.as_bytes(), new.as_bytes()]);
+    for word in ["first_new", "middle_new", "last_new"] {
+        assert!(changes[1][1].contains(word), "{}", changes[1][1]);
+    }
+    assert!(changes[1][1].len() < 2_000, "{}", changes[1][1]);
+}
+
+#[test]
+fn large_write_is_one_change() {
+    let (cluster, mut browser) = start(&[API[0], API[1], "--redis-listen", REDIS_ADDRESS]);
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.must("SET color red");
+    let script = "redis.call('SET', 'color', 'halfway')
+        for number = 1, 1500 do redis.call('SET', 'z/' .. number, 1) end
+        return redis.call('SET', 'color', 'blue')";
+    redis.must_call(&["EVAL", script, "0"]);
+
+    click_row(&mut browser, "color");
+    click(&mut browser, "show-changes");
+    wait_for_text(&mut browser, "changes-note", " changes");
+    let shown = "[...document.querySelectorAll('#changes :is(del, ins)')].map((line) => line.textContent)";
+    assert_eq!(browser.eval(shown), json!(["red", "blue", "red"]));
+    browser.eval("document.querySelector('#changes button').click()");
+    wait_for_text(&mut browser, "outcome", "Restored");
+    assert_eq!(redis.whole_reply(&["GET", "color"]), "$3\r\nred\r\n");
 }
 
 #[test]

@@ -219,7 +219,8 @@ fn press(browser: &mut Browser, label: &str) {
     if label == "Save" {
         browser.type_into("value", "7");
     }
-    let is_it = format!("(it) => it.checkVisibility() && !it.disabled && it.textContent === {label:?}");
+    let is_it =
+        format!("(it) => it.checkVisibility() && !it.disabled && !it.ariaDisabled && it.textContent === {label:?}");
     browser.wait_for(&format!("([...document.querySelectorAll('#keys button')].findLast({is_it}).click(), true)"));
     if label == "New key" {
         browser.type_into("key-input", "new");

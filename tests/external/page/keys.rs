@@ -1,11 +1,14 @@
 //! The key browser.
 
+mod conflicts;
 mod deleted;
 mod drafts;
+mod presses;
 mod risks;
 
 use super::browser::Browser;
 use super::{KEY, ask};
+use crate::support::process::Process;
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{TestCluster, client, start_default_cluster};
@@ -40,7 +43,7 @@ pub(super) fn click_row(browser: &mut Browser, name: &str) {
 
 pub(super) fn click(browser: &mut Browser, id: &str) {
     let button = format!("document.getElementById({id:?})");
-    browser.wait_for(&format!("{button}.checkVisibility() && !{button}.disabled"));
+    browser.wait_for(&format!("{button}.checkVisibility() && !{button}.disabled && !{button}.ariaDisabled"));
     browser.eval(&format!("{button}.click()"));
 }
 
@@ -62,6 +65,35 @@ fn select(browser: &mut Browser, key: &str) {
 /// Runs `synod` with these words, and returns its output.
 fn synod(cluster: &TestCluster, line: &str) -> String {
     cluster.synod(line.split(' ')).run().ok().stdout
+}
+
+/// Holds back the page's writes until it calls `release()`. `writes` counts them.
+fn delay_writes(browser: &mut Browser) {
+    browser.eval(
+        "{ const send = fetch, released = new Promise((resolve) => (window.release = resolve));
+           window.writes = 0;
+           fetch = async (path, options) => {
+               if (options.method !== undefined) {
+                   writes += 1;
+                   await released;
+               }
+               return send(path, options);
+           }; true }",
+    );
+}
+
+/// Passes the undo command that the element with this id shows to a shell. `synod` is a command whose variables it gets.
+pub(super) fn run_shown_undo(browser: &mut Browser, id: &str, synod: &Command) {
+    let shown = browser.wait_for(&format!("document.getElementById({id:?}).innerText.match(/run synod (undo .*)/)[1]"));
+    let mut shell = Command::new("bash");
+    shell.arg("-c").arg(format!(r#""$0" {}"#, shown.as_str().expect("text"))).arg(synod.get_program());
+    for (name, value) in synod.get_envs() {
+        match value {
+            Some(value) => shell.env(name, value),
+            None => shell.env_remove(name),
+        };
+    }
+    shell.run().ok();
 }
 
 #[test]
@@ -120,6 +152,74 @@ fn a_member_appears_beside_the_keys_only_with_a_problem() {
     browser.wait_for("!document.getElementById('holders').checkVisibility()");
     cluster.nodes.kill_node(3);
     wait_for_text(&mut browser, "unsettled-members", "Node 3");
+}
+
+#[test]
+fn bar_is_not_live_without_a_majority() {
+    let mut cluster = start_default_cluster(3, &[API[0], API[1], "--request-timeout", "1s"]);
+    let mut browser = Browser::start(&[]);
+    browser.open(&format!("http://{}/#keys", cluster.nodes.debug_address(1)));
+    wait_for_text(&mut browser, "state-text", "Live");
+
+    cluster.nodes.kill_node(2);
+    cluster.nodes.kill_node(3);
+    wait_for_text(&mut browser, "state-text", "Not up to date");
+    // That is long enough for several rounds of reads.
+    let is_live_again = "new Promise((resolve) => {
+        const check = () => document.body.dataset.state === 'live' && resolve(true);
+        new MutationObserver(check).observe(document.body, { attributes: true });
+        setTimeout(() => resolve(false), 8000);
+    })";
+    assert_eq!(browser.eval(is_live_again), false);
+    wait_for_text(&mut browser, "unsettled-members", "No leader");
+
+    cluster.nodes.start_node(2).expect("it starts");
+    wait_for_text(&mut browser, "state-text", "Live");
+}
+
+#[test]
+fn enter_in_a_new_name_leads_to_the_value() {
+    let (cluster, mut browser) = start(&API);
+    click(&mut browser, "new-key");
+    browser.type_into("key-input", "color");
+    browser.call("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "Enter", "text": "\r" }));
+    assert_eq!(browser.eval("document.activeElement.id"), "value");
+    assert_eq!(browser.eval("document.getElementById('value').value"), "");
+    assert_eq!(synod(&cluster, "list"), "");
+}
+
+#[test]
+fn tree_opens_for_a_new_key() {
+    let (_cluster, mut browser) = start(&API);
+    click(&mut browser, "new-key");
+    browser.type_into("key-input", "app/db/host");
+    browser.type_into("value", "one");
+    click(&mut browser, "save");
+    browser.wait_for(&rows_are(&["app/", "db/", "host"]));
+}
+
+/// A form has a property for the id of each of its fields.
+#[test]
+fn no_field_hides_a_property_of_its_form() {
+    let (_cluster, mut browser) = start(&API);
+    let hiding = "[...document.forms].flatMap((form) => [...form.elements])
+        .map((field) => field.id).filter((id) => id in HTMLFormElement.prototype)";
+    assert_eq!(browser.eval(hiding), json!([]));
+}
+
+#[test]
+fn lock_with_seats_names_its_holders() {
+    let (cluster, mut browser) = start(&API);
+    let mut holders = Vec::new();
+    for (holder, shown) in [("ann", "Seat 1: Held by ann, token"), ("zoe", "Seat 2: Held by zoe, token")] {
+        let mut synod = cluster.synod(["lock", "job", "--holders", "2", "--holder", holder, "--", "cat"]);
+        holders.push(Process::spawn(synod.stdin(Stdio::piped())));
+        wait_for_text(&mut browser, "locks", shown);
+    }
+    wait_for_text(&mut browser, "locks", "Admits 2 holders");
+    wait_for_text(&mut browser, "leases", "zoe, 1 key");
+    assert_eq!(browser.eval("document.querySelectorAll('#locks > li').length"), 1);
+    assert_eq!(browser.eval("document.getElementById('holders').innerText.includes('holders=')"), false);
 }
 
 #[test]

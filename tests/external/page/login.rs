@@ -1,7 +1,7 @@
 //! Who is signed in: by a secret, by a certificate, or through a login proxy.
 
 use super::browser::Browser;
-use super::keys::{API, click, click_row, rows_are, wait_for_text};
+use super::keys::{API, click, click_row, rows_are, run_shown_undo, wait_for_text};
 use super::open;
 use crate::support::run::{Run, synod};
 use crate::support::{TLS, TestCluster, directory, start_default_cluster};
@@ -48,6 +48,20 @@ impl Company {
         browser.open(&format!("http://{}/{fragment}", self.cluster.nodes.debug_address(1)));
         sign_in(&mut browser, &self.secrets[user]);
         browser
+    }
+
+    /// Adds a user with these rights.
+    fn hire(&mut self, name: &'static str, rights: &str) {
+        let secret = self.change_users(&format!("add {name} {rights}"));
+        self.secrets.insert(name, secret);
+    }
+
+    /// Gives a user other rights, with the same secret.
+    fn replace_right(&mut self, old: &str, new: &str) {
+        let users = self.directory.path().join("users");
+        let text = fs::read_to_string(&users).expect("the file can be read");
+        fs::write(&users, text.replace(old, new)).expect("the file is written");
+        crate::support::secured::apply_users(&mut self.cluster, users);
     }
 
     /// Runs `synod user`, and applies the file. Returns the output.
@@ -144,7 +158,7 @@ fn back_leads_to_no_key_of_the_first_user() {
 
 #[test]
 fn second_user_gets_no_writes_of_the_first() {
-    let company = Company::start();
+    let mut company = Company::start();
     let mut browser = company.visit("", "ops");
     browser.wait_for(HAS_WAGES);
 
@@ -156,7 +170,7 @@ fn second_user_gets_no_writes_of_the_first() {
 
 #[test]
 fn draft_outlasts_a_new_secret_of_its_user() {
-    let company = Company::start();
+    let mut company = Company::start();
     let mut browser = company.visit("#keys/hr/ann", "hr");
     wait_for_text(&mut browser, "value", "90210");
     browser.type_into("value", "more");
@@ -177,6 +191,101 @@ fn signing_out_forgets_the_selected_key() {
     click(&mut browser, "sign-out");
     browser.wait_for("document.getElementById('secret').checkVisibility()");
     assert_eq!(browser.eval(HAS_WAGES), false);
+}
+
+#[test]
+fn back_after_signing_out_names_no_key() {
+    let company = Company::start();
+    company.cluster.synod(["put", "hr/bob", "1"]).run().ok();
+    let mut browser = company.visit("#keys", "hr");
+    for name in ["ann", "bob"] {
+        click_row(&mut browser, name);
+        wait_for_text(&mut browser, "key-name", name);
+    }
+    click(&mut browser, "sign-out");
+    browser.wait_for("document.getElementById('secret').checkVisibility()");
+
+    browser.eval("new Promise((resolve) => { addEventListener('hashchange', () => resolve(true)); history.back(); })");
+    assert_eq!(browser.eval(HAS_WAGES), false);
+}
+
+#[test]
+fn removed_user_is_told_why() {
+    let mut company = Company::start();
+    let mut browser = company.visit("#keys/hr/ann", "hr");
+    wait_for_text(&mut browser, "value", "90210");
+    company.change_users("remove hr");
+    wait_for_text(&mut browser, "door-problem", "The user hr was removed");
+
+    // A request without the secret keeps the reason.
+    browser.eval("document.getElementById('door').hidden = true; location.hash = '#cluster'");
+    wait_for_text(&mut browser, "door-problem", "The user hr was removed");
+}
+
+#[test]
+fn new_rights_start_the_key_browser_afresh() {
+    let mut company = Company::start();
+    let mut browser = company.visit("#keys", "hr");
+    open_wages(&mut browser);
+
+    // The rights of others do not matter.
+    browser.type_into("value", "90210 and a bonus");
+    company.hire("temp", "read=shop/");
+    company.cluster.synod(["put", "hr/bob", "1"]).run().ok();
+    browser.wait_for(&rows_are(&["ann", "bob"]));
+    wait_for_text(&mut browser, "value", "bonus");
+
+    company.replace_right("write=hr/", "write=shop/");
+    browser.wait_for(&rows_are(&["chair"]));
+    assert_eq!(browser.eval(HAS_WAGES), false);
+    assert_no_secret_is_stored(&mut browser);
+}
+
+#[test]
+fn new_rights_start_the_cluster_view_afresh() {
+    let mut company = Company::start();
+    company.hire("audit", "monitor read=h");
+    let mut browser = company.visit("", "audit");
+    browser.wait_for(HAS_WAGES);
+
+    company.replace_right("read=h", "read=x");
+    browser.wait_for(&format!("!{HAS_WAGES}"));
+    wait_for_text(&mut browser, "map-caption", "Node 1 leads");
+    assert_eq!(browser.eval(HAS_WAGES), false);
+}
+
+#[test]
+fn shown_undo_needs_no_further_rights() {
+    let company = Company::start();
+    let mut synod = company.cluster.synod([""; 0]);
+    synod.env_remove("SYNOD_TLS_CERT").env_remove("SYNOD_TLS_KEY").env("SYNOD_SECRET", &company.secrets["hr"]);
+    let mut browser = company.visit("#keys/hr/ann", "hr");
+    wait_for_text(&mut browser, "value", "90210");
+
+    click(&mut browser, "delete");
+    run_shown_undo(&mut browser, "outcome", &synod);
+    assert_eq!(company.cluster.synod(["get", "hr/ann"]).run().ok().stdout, "90210\n");
+
+    click(&mut browser, "delete-prefix");
+    click(&mut browser, "confirm-yes");
+    run_shown_undo(&mut browser, "prefix-outcome", &synod);
+    assert_eq!(company.cluster.synod(["get", "hr/ann"]).run().ok().stdout, "90210\n");
+}
+
+#[test]
+fn user_of_some_locks_sees_those() {
+    let mut company = Company::start();
+    company.hire("team", "own=shop/ write=lock/mail/ read=lock/mail/out");
+    for (lock, holder) in [("shop/job", "ann"), ("mail/out", "bob"), ("hr/job", "zoe")] {
+        let lease = format!("lock/{lock}/1");
+        company.cluster.synod(["lease", "grant", "1h", "--id", &lease]).run().ok();
+        company.cluster.synod(["put", &format!("lock/{lock}"), holder, "--lease", &lease]).run().ok();
+    }
+
+    let mut browser = company.visit("#keys", "team");
+    wait_for_text(&mut browser, "locks", "Held by ann");
+    let names = "[...document.querySelectorAll('#locks button')].map((link) => link.textContent)";
+    assert_eq!(browser.eval(names), json!(["mail/out", "shop/job"]));
 }
 
 #[test]

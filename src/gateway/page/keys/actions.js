@@ -31,9 +31,8 @@ async function attempt(output, subject, done, work) {
     if (isCurrent()) report(output, text, "done");
   } catch (error) {
     if (error instanceof Cancellation) return;
-    const lead = error.isUnknown ? `It is unknown whether this was ${done}` : `Not ${done}`;
-    if (isCurrent()) report(output, `${lead}: ${error.message}`, "failed");
-    else showLateFailure(`${shorten(escaped(subject), 200)}: ${lead}: ${error.message}`);
+    if (isCurrent()) report(output, failureText(done, error), "failed");
+    else showLateFailure(`${shorten(escaped(subject), 200)}: ${failureText(done, error)}`);
     if (error instanceof Refusal) return askForSecret(error.message);
   }
 
@@ -49,6 +48,38 @@ function asNotWritten(error) {
   throw Object.assign(error, { isUnknown: false });
 }
 
+/**
+ * Reports a failed read, which has no outcome that could be unknown.
+ * @type {(output: string, done: string, error: Error) => void}
+ */
+function reportUnread(output, done, error) {
+  report(output, failureText(done, { message: error.message }), "failed");
+  if (error instanceof Refusal) askForSecret(error.message);
+}
+
+/**
+ * Bytes as one word for a shell.
+ * @type {(bytes: string) => string}
+ */
+function shellWord(bytes) {
+  if (/^[\w@%+:,./-]+$/.test(bytes)) return bytes;
+  if (isPlain(bytes) && !/[\n\t]/.test(bytes)) return `'${toText(bytes).replaceAll("'", "'\\''")}'`;
+  return `$'${escaped(bytes).replaceAll("'", "\\'")}'`;
+}
+
+/**
+ * Names the command that takes back a write. With its scope, it needs no right to other keys.
+ * @param {number} revision
+ * @param {"--key" | "--prefix"} flag
+ * @param {string} name the key or prefix
+ * @returns {string}
+ */
+function undoAdvice(revision, flag, name) {
+  // No argument of a program can have a zero byte.
+  const [start] = name.split("\0");
+  return `To take that back, run synod undo ${revision} ${start === name ? flag : "--prefix"} ${shellWord(start)}`;
+}
+
 /** @type {(text: string) => void} */
 function showLateFailure(text) {
   byId("late-failures").append(make("li", {}, text));
@@ -57,17 +88,22 @@ function showLateFailure(text) {
 
 /**
  * Whether the user agrees. Questions wait for each other, and those of a closed view are answered with no.
- * @type {(change: Change, warnings: string[]) => Promise<boolean>}
+ * @type {(change: Change, warnings: string[], conflict: Conflict | null) => Promise<boolean>}
  */
-const isAgreed = (change, warnings) => (lastQuestion = lastQuestion.then(() => !browser.visit.signal.aborted && ask(change, warnings)));
+const isAgreed = (...question) => (lastQuestion = lastQuestion.then(() => !browser.visit.signal.aborted && ask(...question)));
 
-/** @type {(change: Change, warnings: string[]) => Promise<boolean>} */
-async function ask({ verb, what, subject }, warnings) {
+/** @type {(change: Change, warnings: string[], conflict: Conflict | null) => Promise<boolean>} */
+async function ask({ verb, what, subject }, warnings, conflict) {
   const dialog = byId("confirm");
+  const news = conflict && changeSince(conflict.seen?.value ?? null, conflict.entry);
+  const texts = [conflict && `The key has changed since you saw it. ${news.text}`, conflict?.isBusy && COVERS_LATER_CHANGES, ...warnings];
   say(byId("confirm-title"), `${verb} ${what}?`);
   say(byId("confirm-key"), escaped(subject));
-  say(byId("confirm-text"), warnings.join(" "));
-  say(byId("confirm-yes"), verb);
+  say(byId("confirm-text"), texts.filter(Boolean).join(" "));
+  byId("confirm-difference").replaceChildren(news?.difference ?? "");
+  byId("confirm-difference").hidden = !news?.difference;
+  say(byId("confirm-yes"), conflict ? `${verb} anyway` : verb);
+
   dialog.returnValue = "";
   dialog.showModal();
   byId("confirm-no").focus();
@@ -76,20 +112,19 @@ async function ask({ verb, what, subject }, warnings) {
   return dialog.returnValue === "yes";
 }
 
-/** Enter in the field does what the button does, instead of submitting the form around them. */
-function onButtonOrEnter(button, field, action) {
-  byId(button).addEventListener("click", action);
+/** @type {(field: string, action: () => void) => void} */
+function onEnter(field, action) {
   byId(field).addEventListener("keydown", (event) => {
-    if (event.key !== "Enter") return;
+    if (event.key !== "Enter" || event.isComposing) return;
     event.preventDefault();
     action();
   });
 }
 
 function startActions() {
-  byId("confirm-yes").addEventListener("click", () => byId("confirm").close("yes"));
-  byId("confirm-no").addEventListener("click", () => byId("confirm").close());
-  byId("hide-failures").addEventListener("click", () => {
+  onPress(byId("confirm-yes"), () => byId("confirm").close("yes"));
+  onPress(byId("confirm-no"), () => byId("confirm").close());
+  onPress(byId("hide-failures"), () => {
     byId("late-failures").replaceChildren();
     byId("late-failure").hidden = true;
   });

@@ -1,8 +1,6 @@
 // The URL of the selected key is `#keys/KEY`, percent-encoded, so that links, bookmarks and the Back button work.
 
 const KEY_ADDRESS = "#keys/";
-/** A link opens at most this many folders above its key. Each open folder costs a read after every change. */
-const REVEALED_FOLDERS_MAX = 8;
 
 function keyInAddress() {
   const encoded = location.hash.startsWith(KEY_ADDRESS) ? location.hash.slice(KEY_ADDRESS.length) : "";
@@ -17,8 +15,12 @@ function showAddress() {
   if (session.tab === keysTab && keyInAddress() !== key) history.pushState({ user: session.user }, "", hash);
 }
 
-/** `page-has-one-user`: The tab's history outlasts the page, so each entry names its user. That of another user loses its key. */
+/**
+ * `page-has-one-user`: The tab's history outlasts the page, so each entry names its user. That of another user loses its key,
+ * also while nobody is signed in.
+ */
 function claimAddress() {
+  if (keyInAddress() === null) return;
   const { user } = session;
   const isOwn = (history.state?.user ?? user) === user;
   history.replaceState({ user }, "", isOwn ? location.href : "#keys");
@@ -31,13 +33,7 @@ function followAddress() {
   const key = keyInAddress();
   if (key === editor.key) return;
   if (key === null) return showInspector("nothing");
-  const { prefix, delimiter, folders } = listing;
-  const names = delimiter !== "" && key.startsWith(prefix) ? key.slice(prefix.length).split(delimiter).slice(0, -1) : [];
-  let folder = prefix;
-  for (const name of names.slice(0, REVEALED_FOLDERS_MAX)) {
-    folder += name + delimiter;
-    if (!folders.has(folder)) folders.set(folder, newFolder(folder));
-  }
+  revealKey(key);
   inspectKey(key);
   wake();
 }

@@ -1,7 +1,8 @@
 // The HTTP API, as the key browser uses it. Keys, values and ids are bytes, as in `bytes.js`.
 
 const API_TIMEOUT_MS = 15_000;
-/** The node deletes keys for up to 30 s. */
+/** From this protocol version on, deleting a prefix is one write. Before it, the node deletes keys for up to 30 s. */
+const PREFIX_DELETE_PROTOCOL = 9;
 const DELETION_TIMEOUT_MS = 45_000;
 /** A watch without any event for this long is dead. */
 const WATCH_SILENCE_MS = 30_000;
@@ -11,7 +12,8 @@ const RECENT_ATTEMPTS = 6;
 /** An error of the API. `code`: its name there. `isUnknown`: a write may have run. */
 class ApiError extends Error {
   constructor({ error, message, outcome, oldest_revision }) {
-    super(message);
+    // The advice is for programs. The page has its own words for an unknown outcome.
+    super(message.replace(/: the write may have run.*/, ""));
     Object.assign(this, { code: error, isUnknown: outcome === "unknown", oldest: oldest_revision });
   }
 }
@@ -25,8 +27,10 @@ function queryOf(parameters) {
   return given.length === 0 ? "" : `?${given.map(([name, value]) => `${name}=${percentEncoded(String(value))}`).join("&")}`;
 }
 
+/** @type {(message: string) => ApiError} */
+const unanswered = (message) => new ApiError({ error: "no_answer", message, outcome: "unknown" });
+
 async function send(path, parameters, options) {
-  const unanswered = (message) => new ApiError({ error: "no_answer", message, outcome: "unknown" });
   let response;
   try {
     response = await request(`v1${path}${queryOf(parameters)}`, { signal: AbortSignal.timeout(API_TIMEOUT_MS), ...options });
@@ -39,7 +43,10 @@ async function send(path, parameters, options) {
   throw body?.error ? new ApiError(body) : unanswered(`the answer has the HTTP status ${response.status}`);
 }
 
-const call = async (path, parameters = {}, options = {}) => (await send(path, parameters, options)).json();
+async function call(path, parameters = {}, options = {}) {
+  const response = await send(path, parameters, options);
+  return response.json().catch(() => Promise.reject(unanswered("the node's answer was cut off")));
+}
 
 const post = (path, body) => call(path, {}, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
 
@@ -48,6 +55,9 @@ const entryOf = (row) => ({
   key: bytesOf(row, "key"), value: bytesOf(row, "value"), lease: bytesOf(row, "lease"), type: row.type, version: row.version,
   created: row.created, expiresAt: row.ttl_ms === undefined ? null : performance.now() + row.ttl_ms, time: row.time, user: row.user,
 });
+
+/** @type {(entry: { version: number } | null) => number} */
+const versionOf = (entry) => entry?.version ?? 0;
 
 /** One page: `entries`, the `folders` at a delimiter, and where the `next` page starts, if there is one. */
 async function listKeys(parameters) {
@@ -65,8 +75,8 @@ async function countKeys(prefix) {
   return count;
 }
 
-/** Returns the number of deleted keys. */
-const deleteKeys = async (prefix) => (await call("/keys", { prefix }, { method: "DELETE", signal: AbortSignal.timeout(DELETION_TIMEOUT_MS) })).count;
+/** Returns the `count` of deleted keys, and the `revision`. */
+const deleteKeys = (prefix) => call("/keys", { prefix }, { method: "DELETE", signal: AbortSignal.timeout(DELETION_TIMEOUT_MS) });
 
 /** A bound may not be longer than a key. No other key begins with one of the maximum length. */
 const rangeOfKey = (key) => (key.length < KEY_BYTES_MAX ? { start: key, end: `${key}\0` } : { prefix: key });
@@ -92,14 +102,20 @@ const ACTION_ERRORS = {
   held_lock: "the key is a held lock, which ends with its holder's lease.",
 };
 
-/** Runs an action on a key if the test holds. Returns the key's new version. Otherwise it throws the error `unmet`. */
-async function changeKey(key, test, action, unmet = "the key has changed.") {
+/**
+ * Runs an action on a key if the test holds.
+ * @param {string} key
+ * @param {object | null} test
+ * @param {object} action
+ * @returns {Promise<number | null>} the revision, or null if the test has failed
+ */
+async function writeKey(key, test, action) {
   const key_base64 = btoa(key);
-  const { held, revision } = await post("/txn", { if: [{ key_base64, ...test }], then: [{ key_base64, ...action }] }).catch((error) => {
+  const transaction = { if: test === null ? [] : [{ key_base64, ...test }], then: [{ key_base64, ...action }] };
+  const { held, revision } = await post("/txn", transaction).catch((error) => {
     throw error.code in ACTION_ERRORS ? new Error(ACTION_ERRORS[error.code]) : error;
   });
-  if (!held) throw new Error(unmet);
-  return revision;
+  return held ? revision : null;
 }
 
 const leaseOf = (row) => ({
@@ -133,14 +149,15 @@ async function* watchEvents(parameters) {
 }
 
 /**
- * The changes of a watch up to the revision `end`, each with its `revision`.
+ * The changes of a watch up to the revision `end`, each with its `revision`. `write` names the write that has made it, by the
+ * last of its revisions.
  * @param {number} end
  * @param {object} parameters
  * @returns {AsyncGenerator<object>}
  */
 async function* changesUpTo(end, parameters) {
-  for await (const { revision, changes = [] } of watchEvents(parameters)) {
-    for (const change of changes) yield { ...change, revision };
+  for await (const { revision, last_revision, changes = [] } of watchEvents(parameters)) {
+    for (const change of changes) yield { ...change, revision, write: last_revision ?? revision };
     if (revision >= end) return;
   }
   throw new Error("the node has closed the connection.");

@@ -7,9 +7,14 @@ const REST_MS = 1_000;
 /** Renewals of leases are no changes of keys, so locks and leases are read at this interval. */
 const HOLDERS_MS = 2_000;
 const TYPING_MS = 250;
+/** Without a majority, a read fails only after the node's timeout. The bar does not wait for that. */
+const OVERDUE_MS = 3_000;
 
-/** `visit`: aborted when the view closes. `wait`: aborted to read again now. `readable`: the prefixes in the user's rights. */
-const browser = { visit: null, wait: null, about: null, readable: [], typing: null };
+/**
+ * `visit`: aborted when the view closes. `wait`: aborted to read again now. `readable`: the prefixes in the user's rights.
+ * `isListed`: whether the last read of the tree has worked.
+ */
+const browser = { visit: null, wait: null, about: null, readable: [], typing: null, isListed: true };
 
 const keysTab = {
   element: byId("keys"),
@@ -39,22 +44,23 @@ const rest = (ms, signal) =>
     signal.addEventListener("abort", end);
   });
 
-/** Runs requests, and shows in the bar whether they work. Returns whether they did. */
+/** Runs requests, and shows in the bar if they fail. Returns whether they have worked. */
 async function guarded(work) {
   const { signal } = browser.visit;
   try {
     await work();
-    const { node, user } = browser.about;
-    if (!signal.aborted) showState(session.clusterName, `Live from node ${node}${user ? `, as ${user}` : ""}`, "live");
     return true;
   } catch (error) {
     if (signal.aborted) return false;
     if (error instanceof Refusal) askForSecret(error.message);
     else if (error.code === "api_off") showApiOff(true);
-    else showState(session.clusterName, `Not up to date: ${shorten(error.message, 120)}`, "gone");
+    else showOutdated(error.message);
     return false;
   }
 }
+
+/** @type {(reason: string) => void} */
+const showOutdated = (reason) => showState(session.clusterName, `Not up to date: ${shorten(reason, 120)}`, "gone");
 
 function showApiOff(isOff) {
   byId("keys").classList.toggle("off", isOff);
@@ -87,6 +93,7 @@ async function visit(signal) {
   followAddress();
   followKeys(signal);
   followHolders(signal);
+  countDown(signal);
 }
 
 const mayRead = (prefix) => browser.about.readable.some((right) => prefix.startsWith(bytesOf(right, "prefix")));
@@ -111,9 +118,10 @@ async function followKeys(signal) {
       await loadListing(showTree);
       await loadKey();
     };
-    const isRead = !document.hidden && (await guarded(read));
+    if (!document.hidden) browser.isListed = await guarded(read);
+    const isRead = !document.hidden && browser.isListed;
     showTree();
-    const rested = rest(Math.min(10 * REST_MS, Math.max(REST_MS, 4 * (performance.now() - began))), wait.signal);
+    const rested = rest(isRead ? Math.min(10 * REST_MS, Math.max(REST_MS, 4 * (performance.now() - began))) : REST_MS, wait.signal);
     // A watch that fails only makes the next read come sooner.
     if (isRead && revision !== undefined) await nextChange(prefix, revision, wait.signal).catch(() => {});
     await rested;
@@ -121,16 +129,31 @@ async function followKeys(signal) {
   }
 }
 
-/** Also counts down the TTLs. The selected key may be outside the watched prefix, or renewed by its lease. */
+/**
+ * The selected key may be outside the watched prefix, or renewed by its lease, so it is read here too. Only these regular
+ * reads make the bar say "Live": a watch stays silent when the majority is lost.
+ */
 async function followHolders(signal) {
-  for (let tick = 0; !signal.aborted; tick += 1) {
-    if (!document.hidden && tick % (HOLDERS_MS / REST_MS) === 0) {
-      await guarded(() => loadHolders().then(loadQuota));
-      await guarded(loadKey);
+  while (!signal.aborted) {
+    if (!document.hidden) {
+      const overdue = setTimeout(() => signal.aborted || showOutdated("the cluster is slow to answer"), OVERDUE_MS);
+      const isRead = await guarded(() => loadHolders().then(loadQuota).then(loadKey));
+      clearTimeout(overdue);
+
+      const { node, user } = browser.about;
+      if (isRead && browser.isListed && !signal.aborted) showState(session.clusterName, `Live from node ${node}${user ? `, as ${user}` : ""}`, "live");
       if (tree.rows.some((row) => row.entry?.expiresAt && row.entry.expiresAt < performance.now() + HOLDERS_MS)) wake();
+      showHolders();
+      showMembers();
     }
+    await rest(HOLDERS_MS, signal);
+  }
+}
+
+/** Keeps the TTLs in view running. */
+async function countDown(signal) {
+  while (!signal.aborted) {
     showHolders();
-    showMembers();
     showTree();
     if (editor.key !== null) showEditor();
     showElements();
@@ -140,7 +163,8 @@ async function followHolders(signal) {
 
 function applyFilter() {
   clearTimeout(browser.typing);
-  const [prefix, contains] = [byId("prefix"), byId("contains")].map((input) => {
+  const inputs = [byId("prefix"), byId("contains")];
+  const [prefix, contains] = inputs.map((input) => {
     try {
       input.setCustomValidity("");
       return unescaped(input.value);
@@ -149,7 +173,7 @@ function applyFilter() {
       return null;
     }
   });
-  if (!byId("filter").reportValidity()) return;
+  if (!inputs.every((input) => input.reportValidity())) return;
   setListing(prefix, byId("delimiter").value, contains);
   report("prefix-outcome", "");
   byId("tree").scrollTop = 0;
@@ -178,4 +202,5 @@ function startKeys() {
     byId("tree").focus();
   });
   document.addEventListener("visibilitychange", wake);
+  addEventListener("popstate", claimAddress);
 }

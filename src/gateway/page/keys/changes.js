@@ -5,8 +5,8 @@ const CHANGES_SHOWN = 100;
 const COMPARING_MS = 30;
 
 /**
- * `reading`: identifies the last request. `read`: null until it has ended, and then the revision at its `end`, and whether the
- * key `existed` there.
+ * `reading`: identifies the last request. `read`: null until it has ended, and then the revision at its `end`, and the entry that
+ * the user has `seen` there, which is null for an absent key.
  */
 const keyHistory = { reading: null, read: null };
 
@@ -38,7 +38,7 @@ async function replacedEntry(key, { revision, previous }, after) {
 }
 
 /**
- * Writes the value that a change has replaced, with its original expiry or lease, if the key is still as it is shown.
+ * Writes the value that a change has replaced, with its original expiry or lease, if the key is still as the history shows it.
  * @param {string} key
  * @param {{ revision: number, previous: { version: number } }} change
  * @param {number} after as in `replacedEntry`
@@ -46,7 +46,7 @@ async function replacedEntry(key, { revision, previous }, after) {
  */
 const restoreVersion = (key, change, after) =>
   attempt("outcome", key, "restored", async () => {
-    const version = editor.entry?.version ?? 0;
+    const { seen } = keyHistory.read;
     const old = await replacedEntry(key, change, after).catch(asNotWritten);
     const ttlLeft = () => {
       const ms = old.expiresAt === null ? undefined : Math.floor(old.expiresAt - performance.now());
@@ -56,11 +56,12 @@ const restoreVersion = (key, change, after) =>
 
     // An expired version is refused before any question, and also if it expires during one.
     ttlLeft();
-    await approve({ op: "restore", subject: key, version, expiresAt: old.expiresAt, verb: "Restore", what: `version ${old.version}` });
-    const ttl_ms = ttlLeft();
-
-    const action = { op: "put", value_base64: btoa(old.value), ...(old.lease === undefined ? { ttl_ms } : { lease_base64: btoa(old.lease) }) };
-    return `Restored as version ${await changeKey(key, { version }, action)}.`;
+    const restoration = { op: "restore", subject: key, seen, expiresAt: old.expiresAt, verb: "Restore", what: `version ${old.version}` };
+    const { revision } = await changeKey(restoration, () => {
+      const ttl_ms = ttlLeft();
+      return { op: "put", value_base64: btoa(old.value), ...(old.lease === undefined ? { ttl_ms } : { lease_base64: btoa(old.lease) }) };
+    });
+    return `Restored as version ${revision}.`;
   });
 
 /**
@@ -85,7 +86,7 @@ function effectOf(change) {
   const states = [change.previous, change.change === "delete" ? undefined : change];
   const [oldType, newType] = states.map((state) => state && (state.type ?? "string"));
   const [before, after] = states.map((state) => (state && (state.type ?? "string") === "string" ? bytesOf(state, "value") : null));
-  const difference = before === after ? null : differenceView(before, after);
+  const difference = before === after ? null : differenceView(before, after).difference;
   const noun = (type) => (type === "string" ? "" : ` the ${type}`);
   if (!newType) return { words: `deleted${noun(oldType ?? "string")}`, difference };
   if (!oldType) return { words: `created${noun(newType)}`, difference };
@@ -96,19 +97,30 @@ function effectOf(change) {
 /** @type {(key: string, change: object, after: number) => HTMLElement} */
 function changeItem(key, change, after) {
   const { words, difference } = effectOf(change);
-  const title = make("h4", {}, `Revision ${change.revision}: ${words}`);
+  const title = make("h4", {}, `Revision ${change.write}: ${words}`);
   const origin = make("p", { class: "about" }, [timeText(change.time), authorText(change)].filter(Boolean).join(", "));
-  return make("li", {}, make("header", {}, make("div", {}, title, origin), restoreButton(key, change, after)), difference);
+  const hasExpired = change.cause === "expiry" || change.cause === "lease_end";
+  const isLostCollection = change.previous?.type in COLUMNS && change.type !== change.previous.type && !hasExpired;
+  const advice = isLostCollection ? make("p", { class: "advice" }, undoAdvice(change.write, "--key", key)) : null;
+  return make("li", {}, make("header", {}, make("div", {}, title, origin), restoreButton(key, change, after)), difference, advice);
 }
 
-/** The last changes in these revisions, newest first. */
+/** The last changes in these revisions, newest first. A large write is one change, because no reader has seen its steps. */
 async function readChanges(key, after, end) {
   const rows = [];
   for await (const change of changesUpTo(end, { key, after, prev: true })) {
-    rows.unshift(change);
-    rows.splice(CHANGES_SHOWN);
+    const { previous } = rows[0]?.write === change.write ? rows.shift() : change;
+    // The write may have created the key, and deleted it again.
+    if (previous !== undefined || change.change !== "delete") rows.unshift({ ...change, previous });
+    rows.splice(CHANGES_SHOWN + 1);
   }
-  return rows;
+  return rows.slice(0, CHANGES_SHOWN);
+}
+
+/** @type {(change: object) => { version: number, value?: string } | null} */
+function entryAfter(change) {
+  if (change.change === "delete") return null;
+  return { version: change.revision, value: change.type in COLUMNS ? undefined : bytesOf(change, "value") };
 }
 
 async function showChanges() {
@@ -119,6 +131,9 @@ async function showChanges() {
   report("changes-note", "Reading…");
   try {
     const { after, end, rows } = await readRecent(key, (from, to) => readChanges(key, from, to));
+    if (keyHistory.reading !== reading) return;
+    keyHistory.read = { end, seen: rows.length > 0 ? entryAfter(rows[0]) : editor.entry };
+
     let restedAt = performance.now();
     for (const change of rows) {
       if (keyHistory.reading !== reading) return;
@@ -128,13 +143,15 @@ async function showChanges() {
       restedAt = performance.now();
     }
     if (keyHistory.reading !== reading) return;
-    keyHistory.read = { end, existed: rows.length > 0 ? rows[0].change !== "delete" : Boolean(editor.entry) };
     const all = `${counted(rows.length, "change")}${after === 0 ? "" : ` after revision ${after}`}`;
     report("changes-note", rows.length < CHANGES_SHOWN ? all : `The last ${CHANGES_SHOWN} changes`, "done");
+    if (after > 0 && rows.length < CHANGES_SHOWN) {
+      const files = "synod undo can take them from files, with --data-dir or --archive.";
+      say(byId("changes-earlier"), `The node no longer has the values that were replaced or deleted up to revision ${after}. ${files}`);
+    }
     byId("history").scrollIntoView({ block: "nearest" });
   } catch (error) {
-    if (keyHistory.reading === reading) report("changes-note", `Not read: ${error.message}`, "failed");
-    if (error instanceof Refusal) throw error;
+    if (keyHistory.reading === reading) reportUnread("changes-note", "read", error);
   }
 }
 
@@ -142,20 +159,21 @@ async function showChanges() {
 function offerNewerChanges() {
   const { read } = keyHistory;
   const { entry } = editor;
-  byId("newer-changes").hidden = read === null || (entry ? entry.version <= read.end : !read.existed);
+  byId("newer-changes").disabled = read === null || (entry ? entry.version <= read.end : !read.seen);
 }
 
 function hideChanges() {
   Object.assign(keyHistory, { reading: null, read: null });
   byId("history").hidden = true;
   byId("changes").replaceChildren();
+  say(byId("changes-earlier"), "");
   report("changes-note", "");
   offerNewerChanges();
 }
 
 function startChanges() {
-  for (const id of ["show-changes", "newer-changes"]) byId(id).addEventListener("click", () => guarded(showChanges));
-  byId("hide-changes").addEventListener("click", () => {
+  for (const id of ["show-changes", "newer-changes"]) onPress(byId(id), showChanges);
+  onPress(byId("hide-changes"), () => {
     hideChanges();
     byId("show-changes").focus();
   });

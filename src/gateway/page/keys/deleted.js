@@ -18,7 +18,7 @@ async function readDeleted({ prefix, contains }, after, end) {
   for await (const change of changesUpTo(end, { prefix, after, keys_only: true })) {
     const key = bytesOf(change, "key");
     deleted.delete(key);
-    if (change.change === "delete" && foldedCase(key).includes(part)) deleted.set(key, change.revision);
+    if (change.change === "delete" && foldedCase(key).includes(part)) deleted.set(key, change.write);
   }
   return [...deleted].reverse();
 }
@@ -26,7 +26,7 @@ async function readDeleted({ prefix, contains }, after, end) {
 /** @type {(key: string) => Promise<void>} */
 async function inspectHistory(key) {
   await inspectKey(key);
-  if (editor.key === key) await guarded(showChanges);
+  if (editor.key === key) await showChanges();
 }
 
 /** @type {(row: [string, number]) => HTMLElement} */
@@ -55,11 +55,10 @@ async function inspectDeleted() {
     const link = prefix === "" ? [] : [" Open ", linkTo(prefix, () => inspectHistory(prefix))];
     byId("deleted-earlier").append("For an earlier delete, enter the key's whole name as the prefix.", ...link);
   } catch (error) {
-    if (reportCounts.get("deleted-outcome") === count) report("deleted-outcome", `Not read: ${error.message}`, "failed");
-    if (error instanceof Refusal) askForSecret(error.message);
+    if (reportCounts.get("deleted-outcome") === count) reportUnread("deleted-outcome", "read", error);
   }
 }
 
 function startDeleted() {
-  byId("show-deleted").addEventListener("click", inspectDeleted);
+  onPress(byId("show-deleted"), inspectDeleted);
 }

@@ -1,8 +1,10 @@
-// The selected key: its facts and its value. Every change but an increment is a compare-and-set on the version that the user saw.
+// The selected key: its facts and its value. Every change but an increment names the version that the user saw.
+//
+// No button comes or goes with the state of the key, because its neighbours would move under the pointer. It is disabled instead.
 
 /**
  * `key`: null for none, and for a new one. `entry`: as the store has it; null if it is absent, undefined until that is known.
- * `conflict`: the entry whose difference the conflict notice shows.
+ * `conflict`: the version that the conflict notice shows, or null.
  */
 const editor = { key: null, isNew: false, entry: undefined, conflict: null, loadsBegun: 0, loadShown: 0 };
 
@@ -12,7 +14,7 @@ const editor = { key: null, isNew: false, entry: undefined, conflict: null, load
  * @property {number} version the one from which the draft began; 0 for an absent key
  * @property {string | null} base the string in that version
  * @property {boolean} hadTtl whether the key had a TTL or a lease when it was last seen
- * @property {number} [refusedFor] the version that it was to replace when its save was refused as broken JSON
+ * @property {boolean} [isRefused] whether its save was refused as broken JSON
  */
 
 /**
@@ -39,6 +41,7 @@ async function inspectKey(key) {
   byId("ttl").value = "";
   report("outcome", "");
   showInspector("editor");
+  forgetEdits();
   showValue();
   showElements();
   if (key === null) return byId("key-input").focus();
@@ -60,17 +63,34 @@ async function loadKey() {
     const isShown = editor.entry !== undefined && editor.entry?.version === entry?.version;
     Object.assign(editor, { entry, loadShown: load });
     if (entry && drafts.has(key)) drafts.get(key).hadTtl = entry.expiresAt !== null;
+    if (!isShown) dropStoredDraft();
     if (isShown || drafts.has(key)) showEditor();
     else showValue();
     await loadElements();
   } catch (error) {
     if (!isLasting(error)) throw error;
-    if (editor.key === key) report("outcome", error.message, "failed");
+    if (editor.key === key) reportUnread("outcome", "read", error);
   }
 }
 
+/** @type {() => boolean} */
+const hasConflict = () => drafts.has(editor.key) && editor.entry !== undefined && drafts.get(editor.key).version !== versionOf(editor.entry);
+
+/** A key that has got the value of its draft has no conflict. That happens after a save whose answer was lost. */
+function dropStoredDraft() {
+  const { key, entry } = editor;
+  if (!hasConflict() || busyKeys.has(key) || entry?.value !== validBytesIn(drafts.get(key).writing)) return;
+  drafts.delete(key);
+  report("outcome", storedText(entry), "done");
+  showValue();
+}
+
+/** @type {(entry: { version: number }) => string} */
+const storedText = ({ version }) => `Saved: version ${version} has your value.`;
+
 /** The text area gets the draft, or else the stored value. */
 function showValue() {
+  if (!drafts.has(editor.key)) forgetEdits();
   showWriting(drafts.get(editor.key)?.writing ?? writingOf(editor.entry?.value ?? "", { isIndented: valueArea.prefersJson }));
   showEditor();
 }
@@ -97,61 +117,54 @@ function showEditor() {
   const isCollection = Boolean(entry) && entry.type !== "string";
   say(byId("key-name"), isNew ? "New key" : escaped(key));
   byId("new-fields").hidden = !isNew;
-  byId("show-changes").hidden = isNew;
   offerNewerChanges();
   const absent = make("p", { class: "about" }, entry === null && !isNew ? "This key does not exist. Saving creates it, without a TTL." : "");
   update(byId("key-facts"), [entry ? make("dl", {}, ...factsOf(entry).map(factItem)) : absent]);
-  byId("ttl-actions").hidden = !entry;
-  byId("persist").hidden = !entry?.expiresAt;
-  byId("increment").hidden = Boolean(draft) || !/^-?\d{1,19}$/.test(entry?.value);
   byId("collection").hidden = !isCollection;
-  for (const id of ["value", "save", "discard", "forms"]) byId(id).hidden = isCollection && !draft;
+  for (const id of ["value", "forms"]) byId(id).hidden = isCollection && !draft;
   byId("value").readOnly = entry === undefined || isBusy;
-  byId("discard").disabled = !draft || isBusy;
-  byId("delete").hidden = !entry;
-  byId("delete").disabled = isBusy;
 
-  const hasConflict = Boolean(draft) && entry !== undefined && !isBusy && draft.version !== (entry?.version ?? 0);
-  byId("save").disabled = hasConflict || isBusy || (!draft && entry !== null);
-  byId("save-anyway").hidden = !entry || draft?.refusedFor !== entry.version || isBusy;
-  byId("conflict").hidden = !hasConflict;
-  if (hasConflict) showConflict(draft, entry);
-  else editor.conflict = null;
+  const isOffered = {
+    "show-changes": !isNew && entry !== undefined,
+    delete: entry && !isBusy,
+    save: entry !== undefined && (draft || entry === null) && !hasConflict() && !isBusy,
+    discard: draft && !isBusy,
+    ttl: entry,
+    expire: entry,
+    persist: entry?.expiresAt,
+    increment: !draft && /^-?\d{1,19}$/.test(entry?.value),
+    overwrite: !isBusy,
+  };
+  for (const [id, is] of Object.entries(isOffered)) byId(id).disabled = !is;
+  // It is the last of its row.
+  byId("save-anyway").hidden = !entry || !draft?.isRefused;
+
+  // During a save, the newer version may be the user's own.
+  if (!isBusy || !hasConflict()) byId("conflict").hidden = !hasConflict();
+  if (!hasConflict()) editor.conflict = null;
+  else if (!isBusy && editor.conflict !== versionOf(entry)) showConflict(draft, entry);
 }
 
 /**
- * What has happened to the key since the draft began.
- * @param {Draft} draft
- * @param {{ type: string, version: number, value?: string } | null} entry
- * @returns {string}
+ * What has happened to the key since the draft began. Comparing large values takes too long to repeat it at each keystroke.
+ * @type {(draft: Draft, entry: object | null) => void}
  */
-function conflictText({ base, hadTtl }, entry) {
-  if (entry === null && hadTtl) return "The key expired or was deleted while you edited it. It had a TTL or a lease, which a new key will not have.";
-  if (entry === null) return "The key was deleted while you edited it.";
+function showConflict({ base, hadTtl }, entry) {
+  const { text, difference } = changeSince(base, entry);
+  const ttlNote = entry === null && hadTtl ? " It had a TTL or a lease, which a new key will not have." : "";
+  say(byId("conflict-text"), `The key was changed while you edited it. ${text}${ttlNote}`);
+  say(byId("overwrite"), entry ? "Overwrite it with my value" : `Create it with my value${hadTtl ? ", without a TTL" : ""}`);
 
-  const lead = `The key was changed while you edited it. Version ${entry.version}`;
-  if (entry.value === undefined) return `${lead} is a ${entry.type}.`;
-  return entry.value === base ? `${lead} has the same value as before.` : `${lead} has these changes, which yours would replace:`;
-}
-
-/** @type {(draft: Draft, entry: object | null) => void} */
-function showConflict(draft, entry) {
-  say(byId("conflict-text"), conflictText(draft, entry));
-  const creation = `Create it with my value${draft.hadTtl ? ", without a TTL" : ""}`;
-  say(byId("overwrite"), entry ? `Overwrite version ${entry.version} with my value` : creation);
-
-  // Comparing large values takes too long to repeat it at each keystroke.
-  const hasDifference = entry?.value !== undefined && entry.value !== draft.base;
-  byId("conflict-value").hidden = !hasDifference;
-  if (hasDifference && editor.conflict?.version !== entry.version) byId("conflict-value").replaceChildren(differenceView(draft.base, entry.value));
-  editor.conflict = entry;
+  byId("conflict-value").hidden = difference === null;
+  byId("conflict-value").replaceChildren(difference ?? "");
+  editor.conflict = versionOf(entry);
 }
 
 /** @type {(writing: Writing) => void} */
 function keepDraft(writing) {
   const { key, entry } = editor;
-  const origin = drafts.get(key) ?? { version: entry?.version ?? 0, base: entry?.value ?? null, hadTtl: Boolean(entry?.expiresAt) };
-  drafts.set(key, { ...origin, writing, refusedFor: undefined });
+  const origin = drafts.get(key) ?? { version: versionOf(entry), base: entry?.value ?? null, hadTtl: Boolean(entry?.expiresAt) };
+  drafts.set(key, { ...origin, writing, isRefused: false });
   report("outcome", "");
   showValue();
 }
@@ -169,19 +182,21 @@ async function whileBusy(work) {
 
   await work();
   busyKeys.delete(key);
+  if (editor.key === key) dropStoredDraft();
   if (!byId("editor").hidden) showEditor();
   // A button loses the focus while it is disabled.
   if (editor.key === key && !byId("keys").contains(document.activeElement)) focused.focus();
 }
 
 /**
- * Saves the text area if the key has this version. It keeps its TTL or lease. Whatever goes wrong, the draft stays.
- * @param {number} version
+ * Saves the text area in place of the version that is shown. The key keeps its TTL or lease. Whatever goes wrong, the draft stays.
  * @param {{ mayBreakJson?: boolean }} options
  * @returns {Promise<void>}
  */
-function save(version, { mayBreakJson = false } = {}) {
+function save({ mayBreakJson = false } = {}) {
   const { key: selected, isNew, entry } = editor;
+  // The first conflict appears beside the draft. A user who overwrites it is asked about further ones.
+  const showsConflict = !hasConflict();
   const work = async () => {
     const key = isNew ? unescaped(byId("key-input").value) : selected;
     const lease = isNew ? unescaped(byId("lease-input").value) : "";
@@ -190,19 +205,25 @@ function save(version, { mayBreakJson = false } = {}) {
     const bytes = bytesIn(valueArea.writing);
     const damage = mayBreakJson ? null : jsonDamage(entry?.value ?? "", bytes);
     if (damage !== null) {
-      drafts.get(selected).refusedFor = version;
+      drafts.get(selected).isRefused = true;
       throw new Error(`the stored value is JSON, but yours is not: ${damage}`);
     }
 
-    const unmet = isNew ? "this key exists already." : undefined;
-    await approve({ op: "put", subject: key, version, unmet, hasLease: lease !== "", verb: "Save", what: "this value" });
+    const change = { op: "put", subject: key, seen: entry, showsConflict, hasLease: lease !== "", verb: "Save", what: "this value" };
     const action = { op: "put", value_base64: btoa(bytes), ...(lease === "" ? { keep_ttl: true } : { lease_base64: btoa(lease) }) };
-    const saved = await changeKey(key, { version }, action, unmet);
+    const text = await changeKey(change, () => action).then(({ revision }) => `Saved as version ${revision}.`, (error) => {
+      if (!(error instanceof Outdated)) throw error;
+      if (error.entry?.value === bytes && (!isNew || (error.entry.lease ?? "") === lease)) return storedText(error.entry);
+      throw isNew ? new Error("this key exists already. Choose another name, or open that key.") : error;
+    });
 
     drafts.delete(selected);
-    if (editor.key === selected && editor.isNew === isNew) Object.assign(editor, { key, isNew: false });
-    showAddress();
-    return `Saved as version ${saved}.`;
+    if (isNew && editor.isNew) {
+      Object.assign(editor, { key, isNew: false });
+      revealKey(key);
+      showAddress();
+    }
+    return text;
   };
   return whileBusy(() => attempt("outcome", selected ?? fromText(byId("key-input").value), "saved", work));
 }
@@ -210,57 +231,58 @@ function save(version, { mayBreakJson = false } = {}) {
 /** `text`: null removes the TTL. Either way the key leaves its lease. Its value stays, so a draft is still up to date. */
 const changeTtl = (text) =>
   attempt("outcome", editor.key, "changed", async () => {
-    const { key, version, lease } = editor.entry;
+    const { key, entry } = editor;
     const ttl_ms = text === null ? undefined : parseDuration(text);
     const lasting = hasFieldTtls() ? "has no TTL, but its fields keep theirs" : "does not expire";
 
-    await approve({ op: "expire", subject: key, version, verb: "Change", what: "this TTL" });
-    const changed = await changeKey(key, { version }, { op: "expire", ttl_ms });
-    if (drafts.get(key)?.version === version) drafts.get(key).version = changed;
-    return `The key ${lease === undefined ? "" : "has left its lease, and "}${text === null ? lasting : `expires in ${timeLeft(ttl_ms)}`}.`;
+    const change = { op: "expire", subject: key, seen: entry, verb: "Change", what: "this TTL" };
+    const { revision, replaced } = await changeKey(change, () => ({ op: "expire", ttl_ms }));
+    if (replaced && drafts.get(key)?.version === replaced.version) drafts.get(key).version = revision;
+    const hadLease = (replaced ?? entry).lease !== undefined;
+    return `The key ${hadLease ? "has left its lease, and " : ""}${text === null ? lasting : `expires in ${timeLeft(ttl_ms)}`}.`;
   });
 
 const increment = () =>
   attempt("outcome", editor.key, "incremented", async () => {
-    const { key } = editor;
-    await approve({ op: "incr", subject: key, verb: "Increment", what: "this key" });
-    return `Incremented in version ${await changeKey(key, { exists: true }, { op: "incr" })}.`;
+    const { revision } = await changeKey({ op: "incr", subject: editor.key, verb: "Increment", what: "this key" }, () => ({ op: "incr" }));
+    return `Incremented in version ${revision}.`;
   });
 
-/** Deletes only the version that is shown. A draft stays, because no history has it. */
+/** A draft stays, because no history has it. */
 const deleteKey = () =>
   attempt("outcome", editor.key, "deleted", async () => {
-    const { key, version } = editor.entry;
-    const isReversible = await approve({ op: "delete", subject: key, version, verb: "Delete", what: `version ${version} of this key` });
-    const revision = await changeKey(key, { version }, { op: "delete" });
+    const { key, entry } = editor;
+    const change = { op: "delete", subject: key, seen: entry, verb: "Delete", what: "this key" };
+    const { revision, warnings } = await changeKey(change, () => ({ op: "delete" }));
 
-    if (listing.search) listing.search.matches = listing.search.matches.filter((entry) => entry.key !== key);
+    if (listing.search) listing.search.matches = listing.search.matches.filter((match) => match.key !== key);
     if (editor.key === key) byId("tree").focus({ preventScroll: true });
-    return `Deleted in revision ${revision}.${isReversible ? ` To take that back, run synod undo ${revision}` : ""}`;
+    return `Deleted in revision ${revision}.${warnings.length === 0 ? ` ${undoAdvice(revision, "--key", key)}` : ""}`;
   });
 
 function startEditor() {
-  byId("editor").addEventListener("submit", (event) => {
-    event.preventDefault();
-    if (!byId("save").disabled) save(drafts.get(editor.key)?.version ?? 0);
-  });
-  byId("value").addEventListener("keydown", (event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && byId("editor").requestSubmit());
-  byId("overwrite").addEventListener("click", () => save(editor.entry?.version ?? 0));
-  byId("save-anyway").addEventListener("click", () => save(drafts.get(editor.key).refusedFor, { mayBreakJson: true }));
-  onButtonOrEnter("expire", "ttl", () => changeTtl(byId("ttl").value));
-  byId("persist").addEventListener("click", () => changeTtl(null));
-  byId("increment").addEventListener("click", increment);
-  byId("discard").addEventListener("click", () => {
+  for (const id of ["save", "overwrite"]) onPress(byId(id), () => save());
+  onPress(byId("save-anyway"), () => save({ mayBreakJson: true }));
+  byId("value").addEventListener("keydown", (event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && byId("save").click());
+  for (const id of ["key-input", "lease-input"]) onEnter(id, () => byId("value").focus());
+
+  onPress(byId("expire"), () => changeTtl(byId("ttl").value));
+  onEnter("ttl", () => byId("expire").click());
+  onPress(byId("persist"), () => changeTtl(null));
+  onPress(byId("increment"), increment);
+  onPress(byId("delete"), () => whileBusy(deleteKey));
+
+  onPress(byId("discard"), () => {
     drafts.delete(editor.key);
     report("outcome", "");
     showValue();
     byId("value").focus();
   });
-  byId("delete").addEventListener("click", () => whileBusy(deleteKey));
-  byId("new-key").addEventListener("click", () => {
+  onPress(byId("new-key"), () => {
     if (!drafts.has(null)) [byId("key-input").value, byId("lease-input").value] = [escaped(listing.prefix), ""];
-    inspectKey(null);
+    return inspectKey(null);
   });
+
   // The next user must not be able to keep the drafts of the last one.
   addEventListener("beforeunload", (event) => drafts.size > 0 && !session.isReplaced && event.preventDefault());
 }

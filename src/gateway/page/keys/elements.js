@@ -62,13 +62,12 @@ function showElements() {
   update(byId("elements"), [make("table", {}, make("thead", {}, head), make("tbody", {}, ...rows))]);
   const range = page?.length > rows.length ? `${grouped(page.start + 1)} to ${grouped(page.start + rows.length)} of ` : "";
   say(byId("elements-note"), page ? `${range}${counted(page.length, "element")}` : "");
-  byId("elements-back").hidden = byId("elements-next").hidden = range === "";
-  byId("elements-back").disabled = page?.start === 0;
+  byId("elements-back").disabled = !page?.start;
   byId("elements-next").disabled = page?.next === undefined;
 }
 
 function startElements() {
   const startsUpTo = (rank) => collection.starts.filter((start) => start < rank);
-  byId("elements-back").addEventListener("click", () => turnElements(startsUpTo(collection.page.start)));
-  byId("elements-next").addEventListener("click", () => turnElements([...startsUpTo(collection.page.next), collection.page.next]));
+  onPress(byId("elements-back"), () => turnElements(startsUpTo(collection.page.start)));
+  onPress(byId("elements-next"), () => turnElements([...startsUpTo(collection.page.next), collection.page.next]));
 }

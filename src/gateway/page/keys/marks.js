@@ -12,6 +12,9 @@ const DIFFERENCE_CHARS_SHOWN = 20_000;
 const SIDE_BYTES_SHOWN = 200;
 /** A mark grows to whole words, by at most this much on each side. */
 const WORD_BYTES_MAX = 24;
+/** Within a long mark of up to this size, the first few differences are shown. */
+const COMPARED_BYTES_MAX = 256 * 1024;
+const SPANS_SHOWN = 10;
 
 /** @type {(lines: string) => number} */
 function lineCount(lines) {
@@ -47,6 +50,29 @@ function markedPart(line, counterpart) {
 }
 
 /**
+ * Where some bytes differ from others, word by word.
+ * @param {string} bytes
+ * @param {string} others
+ * @returns {{ start: number, end: number }[] | null} null if they are too long or too different
+ */
+function changedSpans(bytes, others) {
+  if (Math.max(bytes.length, others.length) > COMPARED_BYTES_MAX) return null;
+  const [before, after] = [others, bytes].map((text) => text.match(/\w{1,24}|\W/g)?.join("\n") ?? null);
+  const { runs, isCoarse } = differenceOf(before, after);
+  if (isCoarse) return null;
+
+  const spans = [];
+  let start = 0;
+  for (const { kind, lines } of runs) {
+    const end = kind === "removed" ? start : start + lines.length - lineCount(lines);
+    if (kind !== "same" && spans.at(-1)?.end === start) spans.at(-1).end = end;
+    else if (kind !== "same") spans.push({ start, end });
+    start = end;
+  }
+  return spans;
+}
+
+/**
  * Writes characters that take no space, such as a soft hyphen, as `\u{ad}`.
  * @type {(text: string) => string}
  */
@@ -64,15 +90,34 @@ function lineRow(tag, line, asText, counterpart = "") {
   const { start, end } = markedPart(line, counterpart);
   const reveal = tag === "div" ? (text) => text : withVisibleCharacters;
   const part = (from, to) => reveal(asText(line.slice(characterStart(line, from), characterStart(line, to))));
-  // Lines differ at both ends of a mark, and a line without one may differ anywhere.
-  const ends = (from, to) =>
-    to - from > EXCERPT_BYTES ? `${part(from, from + EXCERPT_BYTES / 2)}…${part(to - EXCERPT_BYTES / 2, to)}` : part(from, to);
-  const rest = line.length - end > SIDE_BYTES_SHOWN ? `${part(end, end + SIDE_BYTES_SHOWN)}…` : part(end, line.length);
+  const ends = (from, to, bytes) => (to - from > bytes ? `${part(from, from + (bytes >> 1))}…${part(to - (bytes >> 1), to)}` : part(from, to));
+
+  // A long part may differ anywhere, so it is shortened between its differences.
+  const excerptOf = (from, to) => {
+    if (to - from <= EXCERPT_BYTES || counterpart === "") return [ends(from, to, EXCERPT_BYTES)];
+    const spans = changedSpans(line.slice(from, to), counterpart.slice(from, counterpart.length - (line.length - to)));
+    if (spans === null) return [ends(from, to, EXCERPT_BYTES), gapNote("more may differ in the part that is left out")];
+
+    const shown = spans.slice(0, SPANS_SHOWN);
+    const pieces = [];
+    let at = from;
+    for (const span of shown) {
+      pieces.push(ends(at, from + span.start, SIDE_BYTES_SHOWN));
+      pieces.push(make("mark", {}, ends(from + span.start, from + span.end, EXCERPT_BYTES / shown.length)));
+      at = from + span.end;
+    }
+    const unshown = spans.length - shown.length;
+    return [...pieces, unshown === 0 ? ends(at, to, SIDE_BYTES_SHOWN) : gapNote(counted(unshown, "more difference"))];
+  };
+
+  if (end === 0) return make(tag, {}, ...excerptOf(0, line.length));
   const before = start > SIDE_BYTES_SHOWN ? `…${part(start - SIDE_BYTES_SHOWN, start)}` : part(0, start);
-  const marked = ends(start, end);
-  const after = end === 0 ? ends(0, line.length) : rest;
-  return make(tag, {}, before, marked === "" ? null : make("mark", {}, marked), after);
+  const after = line.length - end > SIDE_BYTES_SHOWN ? `${part(end, end + SIDE_BYTES_SHOWN)}…` : part(end, line.length);
+  return make(tag, {}, before, start === end ? null : make("mark", {}, ...excerptOf(start, end)), after);
 }
+
+/** @type {(text: string) => HTMLElement} */
+const gapNote = (text) => make("span", { class: "gap" }, ` (${text}) `);
 
 /** @type {(text: string) => HTMLElement} */
 const gapRow = (text) => make("div", { class: "gap" }, text);
@@ -122,7 +167,7 @@ function comparedForms(values) {
 /**
  * @param {string | null} oldValue null if the key was absent
  * @param {string | null} newValue
- * @returns {HTMLElement}
+ * @returns {{ difference: HTMLElement, places: number }} with the number of places that differ, also those that are not shown
  */
 function differenceView(oldValue, newValue) {
   const values = [oldValue, newValue];
@@ -141,5 +186,22 @@ function differenceView(oldValue, newValue) {
       chars += row.textContent.length;
     }
   }
-  return make("div", { class: "difference" }, ...rows);
+  const places = runs.filter((run, at) => run.kind !== "same" && (at === 0 || runs[at - 1].kind === "same")).length;
+  return { difference: make("div", { class: "difference" }, ...rows), places };
+}
+
+/**
+ * What a key has become, in a sentence and as a difference.
+ * @param {string | null} oldValue null if it was absent, or a collection
+ * @param {{ type: string, version: number, value?: string } | null} entry
+ * @returns {{ text: string, difference: HTMLElement | null }}
+ */
+function changeSince(oldValue, entry) {
+  if (entry === null) return { text: "It was deleted, or has expired.", difference: null };
+  const { type, version, value } = entry;
+  if (value === undefined) return { text: `Version ${version} is a ${type}.`, difference: null };
+  if (value === oldValue) return { text: `Version ${version} has the same value as before.`, difference: null };
+
+  const { difference, places } = differenceView(oldValue, value);
+  return { text: `Version ${version} differs in ${counted(places, "place")}.`, difference };
 }

@@ -10,12 +10,12 @@ function showMembers() {
   const { members = [], leader } = holders.members ?? {};
   const items = (list) => list.map((member) => memberItem(member, leader));
   const outdated = leader === null && "No leader has answered, so this may be outdated.";
-  fillList("members", items(members), [holders.problems.members?.message, outdated]);
+  fillList("members", items(members), [outdated]);
   fillList("unsettled-members", items(members.filter(({ role, target, problem }) => problem || role !== target)), [outdated]);
 }
 
 function startMembers() {
-  byId("show-members").addEventListener("click", () => {
+  onPress(byId("show-members"), () => {
     showInspector("membership");
     showMembers();
     byId("membership-title").focus();

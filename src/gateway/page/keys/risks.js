@@ -1,10 +1,13 @@
-// Whether a change needs a question: it harms a lock, or `synod undo` could not reverse it. Every button that changes keys
-// calls `approve` first.
+// Whether a change needs a question: the key has changed since the user saw it, the change harms a lock, or `synod undo` could
+// not reverse it. Every button that changes keys goes through `whenApproved`.
 
 const BREAKS_LOCK = "This breaks the lock: its holder may still be working when the next one starts.";
 const ENDS_WAIT = "A client that waits for the lock loses its place in the queue.";
 /** The page cannot know whether these keys would fit into the history, or be locks. */
 const UNSEEN_KEYS = "All keys that begin with this are deleted, also those that are written meanwhile.";
+const COVERS_LATER_CHANGES = "It keeps changing, so your answer also holds for its further changes, which you have not seen.";
+/** A key that changes again within this time is busy. No answer could name its version in time. */
+const BUSY_MS = 500;
 
 /**
  * @typedef {object} Change
@@ -12,11 +15,26 @@ const UNSEEN_KEYS = "All keys that begin with this are deleted, also those that 
  * @property {string} subject the key, the prefix, or the id of the lease
  * @property {string} verb the first word of the question, and its button
  * @property {string} what the rest of the question
- * @property {number} [version] the one that the key must have; 0 if it must be absent
- * @property {string} [unmet] the message if it has another one
+ * @property {object | null} [seen] the entry that the user knows, or null for an absent key. Without it, any version will do
+ * @property {boolean} [showsConflict] whether the caller shows a change of the key itself, and so gets an `Outdated` error
  * @property {boolean} [hasLease] whether a put attaches the key to a lease
  * @property {number | null} [expiresAt] of the version that a restore brings back
  */
+
+/**
+ * @typedef {object} Conflict
+ * @property {object | null} seen
+ * @property {object | null} entry what the key has become
+ * @property {boolean} isBusy
+ */
+
+/** The key has changed. `entry`: what it has become. */
+class Outdated extends Error {
+  constructor(entry) {
+    super("the key has changed.");
+    this.entry = entry;
+  }
+}
 
 /** @type {(key: string) => boolean} */
 const isLockKey = (key) => key.startsWith(LOCKS) || key.startsWith(WAITERS);
@@ -33,20 +51,67 @@ const harmTo = (key) => (key.startsWith(LOCKS) ? BREAKS_LOCK : ENDS_WAIT);
 /** @type {(what: string, why: string) => string} */
 const lossText = (what, why) => `synod undo cannot restore ${what}, because ${why}. To keep a copy, run synod export first.`;
 
+/** @type {(warning: string) => boolean} */
+const isLoss = (warning) => ![UNSEEN_KEYS, BREAKS_LOCK, ENDS_WAIT].includes(warning);
+
 /**
- * Returns when the change may run. Throws a `Cancellation` if the user declines, and another error if it must not run at all.
+ * Calls `write` once the user has agreed to all that needs it. Throws a `Cancellation` if the user declines, and another error if
+ * the change must not run at all.
+ * @template Outcome
  * @param {Change} change
- * @returns {Promise<boolean>} whether it needed no question
+ * @param {(seen: object | null | undefined) => Promise<Outcome | null>} write returns null if the key is no longer as `seen`
+ * @returns {Promise<Outcome & { warnings: string[] }>} with the warnings that the user has agreed to
  */
-async function approve(change) {
+async function whenApproved(change, write) {
   const agreed = new Set();
+  let { seen } = change;
   // The store changes while the user reads. A waiter may become the holder of its lock, for example.
   for (;;) {
     const warnings = await risksOf(change).catch(asNotWritten);
-    if (warnings.every((warning) => agreed.has(warning))) return agreed.size === 0;
-    if (!(await isAgreed(change, warnings))) throw new Cancellation();
+    const conflict = await conflictOf(change, seen).catch(asNotWritten);
+    if (conflict === null && warnings.every((warning) => agreed.has(warning))) {
+      const outcome = await write(seen);
+      if (outcome !== null) return { ...outcome, warnings: [...agreed] };
+      continue;
+    }
+
+    if (!(await isAgreed(change, warnings, conflict))) throw new Cancellation();
     for (const warning of warnings) agreed.add(warning);
+    if (conflict !== null) seen = conflict.isBusy ? undefined : conflict.entry;
   }
+}
+
+/**
+ * Runs an action on a key, as `whenApproved` allows.
+ * @param {Change} change
+ * @param {() => object} actionNow
+ * @returns {Promise<{ revision: number, replaced: object | null | undefined, warnings: string[] }>}
+ */
+const changeKey = (change, actionNow) =>
+  whenApproved(change, async (seen) => {
+    const anyVersion = mayCreate(change.op) ? null : { exists: true };
+    const revision = await writeKey(change.subject, seen === undefined ? anyVersion : { version: versionOf(seen) }, actionNow());
+    return revision === null ? null : { revision, replaced: seen };
+  });
+
+/** @type {(op: Change["op"]) => boolean} */
+const mayCreate = (op) => op === "put" || op === "restore";
+
+/**
+ * @param {Change} change
+ * @param {object | null | undefined} seen
+ * @returns {Promise<Conflict | null>} null if the key is as it was seen
+ */
+async function conflictOf(change, seen) {
+  const hasChanged = async (entry) => versionOf(await peekKey(change.subject)) !== versionOf(entry);
+  if (seen === undefined || !(await hasChanged(seen))) return null;
+
+  const entry = await getKey(change.subject);
+  if (change.showsConflict) throw new Outdated(entry);
+  // The key has also outrun the last question.
+  if (seen !== change.seen) return { seen, entry, isBusy: true };
+  await rest(BUSY_MS, browser.visit.signal);
+  return { seen, entry, isBusy: await hasChanged(entry) };
 }
 
 /**
@@ -54,12 +119,12 @@ async function approve(change) {
  * @param {Change} change
  * @returns {Promise<string[]>}
  */
-async function risksOf({ op, subject, version, unmet = "the key has changed.", hasLease = false, expiresAt = null }) {
+async function risksOf({ op, subject, hasLease = false, expiresAt = null }) {
   if (op === "revoke") return revocationRisks(subject);
   if (op === "delete prefix") return [UNSEEN_KEYS, ...(await harmsBelow(subject)), ...(await lossOf("all of them", { prefix: subject }))];
 
   const entry = await peekKey(subject);
-  if (version !== undefined && version !== (entry?.version ?? 0)) throw new Error(unmet);
+  if (entry === null && !mayCreate(op)) throw new Error("the key no longer exists.");
 
   if (isLockKey(subject)) {
     if (op === "restore" && isClaim({ key: subject, expiresAt })) throw new Error("only its holder can take a lock again.");

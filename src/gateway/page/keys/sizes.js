@@ -60,7 +60,7 @@ async function inspectSizes(trail) {
   sizes.trail = trail;
   showInspector("sizes");
   say(byId("sizes-title"), prefix === "" ? "Sizes of all keys" : `Sizes in ${escaped(prefix)}`);
-  byId("sizes-back").hidden = trail.length === 1;
+  byId("sizes-back").disabled = trail.length === 1;
   byId("sizes-bars").replaceChildren();
   byId("sizes-title").focus();
   let summary = { total: NO_SIZE, direct: NO_SIZE, folders: [], groups: [], keys: [], example: null, next: "" };
@@ -72,8 +72,7 @@ async function inspectSizes(trail) {
     }
     showSizes(summary);
   } catch (error) {
-    if (error instanceof Refusal) askForSecret(error.message);
-    if (isWanted()) report("sizes-outcome", `Not measured: ${error.message}`, "failed");
+    if (isWanted()) reportUnread("sizes-outcome", "measured", error);
   }
 }
 

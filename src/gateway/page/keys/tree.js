@@ -1,8 +1,13 @@
 // The tree of keys: draws the listing as rows, and moves in it by mouse and keyboard.
 
+/** At most this many folders are opened to show a key. Each open folder costs a read after every change. */
+const REVEALED_FOLDERS_MAX = 8;
 
-/** `cursor`: the id of the row that the keyboard is at. `elements`: by id, so that an update moves nothing under a click. */
-const tree = { rows: [], cursor: null, elements: new Map() };
+/**
+ * `cursor`: the id of the row that the keyboard is at. `elements`: by id, so that an update moves nothing under a click.
+ * `awaited`: the id of the row to scroll to, once it is read.
+ */
+const tree = { rows: [], cursor: null, elements: new Map(), awaited: null };
 
 const keyRow = (entry, depth, from) => ({
   id: `key ${entry.key}`, depth, entry, name: escaped(entry.key.slice(from) || entry.key), run: () => inspectKey(entry.key),
@@ -59,9 +64,35 @@ function showTree() {
   if (tree.cursor === null) box.removeAttribute("aria-activedescendant");
   else box.setAttribute("aria-activedescendant", "tree-cursor");
   say(byId("tree-note"), noteOf(search));
+  scrollToAwaitedRow();
+
   // They act on the whole prefix, not on the matches.
-  byId("prefix-actions").hidden = Boolean(search);
-  byId("delete-prefix").disabled = listing.prefix === "";
+  for (const id of ["count", "show-sizes"]) byId(id).disabled = Boolean(search);
+  byId("delete-prefix").disabled = Boolean(search) || listing.prefix === "";
+}
+
+/**
+ * Opens the folders above a key. It comes into view with the next read.
+ * @param {string} key
+ */
+function revealKey(key) {
+  const { prefix, delimiter, folders } = listing;
+  const names = delimiter !== "" && key.startsWith(prefix) ? key.slice(prefix.length).split(delimiter).slice(0, -1) : [];
+  let folder = prefix;
+  for (const name of names.slice(0, REVEALED_FOLDERS_MAX)) {
+    folder += name + delimiter;
+    if (!folders.has(folder)) folders.set(folder, newFolder(folder));
+  }
+  tree.awaited = `key ${key}`;
+}
+
+/** Scrolls only the tree. On a phone, `scrollIntoView` would move the whole page. */
+function scrollToAwaitedRow() {
+  const row = tree.elements.get(tree.awaited)?.getBoundingClientRect();
+  if (row === undefined) return;
+  tree.awaited = null;
+  const view = byId("tree").getBoundingClientRect();
+  if (row.top < view.top || row.bottom > view.bottom) byId("tree").scrollTop += row.top - view.top - view.height / 2;
 }
 
 function fillTreeRow(known, row) {
@@ -98,7 +129,7 @@ async function turnPage(folder, starts) {
 
 function moveCursor(row) {
   if (!row) return;
-  tree.cursor = row.id;
+  Object.assign(tree, { cursor: row.id, awaited: null });
   showTree();
   tree.elements.get(row.id)?.scrollIntoView({ block: "nearest" });
 }
@@ -118,34 +149,34 @@ function onTreeKey(event) {
   act();
 }
 
-/** Shows the number of keys with the prefix, and returns it. Null if that fails, or if the prefix changes meanwhile. */
 async function countPrefix() {
   const { prefix } = listing;
   report("prefix-outcome", "Counting…");
   try {
     const count = await countKeys(prefix);
-    if (listing.prefix !== prefix) return null;
-    report("prefix-outcome", counted(count, "key"), "done");
-    return count;
+    if (listing.prefix === prefix) report("prefix-outcome", counted(count, "key"), "done");
   } catch (error) {
-    report("prefix-outcome", `Not counted: ${error.message}`, "failed");
-    return null;
+    if (listing.prefix === prefix) reportUnread("prefix-outcome", "counted", error);
   }
 }
 
-async function deletePrefix() {
-  const { prefix } = listing;
-  const count = await countPrefix();
-  if (!count) return;
-  await attempt("prefix-outcome", prefix, "deleted", async () => {
-    await approve({ op: "delete prefix", subject: prefix, verb: "Delete", what: counted(count, "key") });
-    return `Deleted ${counted(await deleteKeys(prefix), "key")}.`;
+const deletePrefix = () =>
+  attempt("prefix-outcome", listing.prefix, "deleted", async () => {
+    const { prefix } = listing;
+    const found = await countKeys(prefix).catch(asNotWritten);
+    if (found === 0) throw new Error("no key has this prefix.");
+
+    const change = { op: "delete prefix", subject: prefix, verb: "Delete", what: counted(found, "key") };
+    const { count, revision, warnings } = await whenApproved(change, () => deleteKeys(prefix));
+    const deleted = `Deleted ${counted(count, "key")}`;
+    // A cluster whose upgrade is unfinished takes several revisions, and names only the last.
+    if (count === 0 || browser.about.protocol < PREFIX_DELETE_PROTOCOL) return `${deleted}.`;
+    return `${deleted} in revision ${revision}.${warnings.some(isLoss) ? "" : ` ${undoAdvice(revision, "--prefix", prefix)}`}`;
   });
-}
 
 function startTree() {
-  byId("count").addEventListener("click", countPrefix);
-  byId("delete-prefix").addEventListener("click", deletePrefix);
+  onPress(byId("count"), countPrefix);
+  onPress(byId("delete-prefix"), deletePrefix);
   byId("tree").addEventListener("keydown", onTreeKey);
   byId("tree").addEventListener("click", (event) => {
     const row = event.target.closest("[role=treeitem]")?.row;

@@ -1,6 +1,6 @@
 //! One tab of a real browser without a window: Chromium, driven by its DevTools protocol, or [`firefox`].
 //!
-//! The browser has a new profile, and all that it writes is in its own directory. It finds no host but 127.0.0.1.
+//! The browser has a new profile, and all that it writes is in its own directory. It finds no host outside 127.0.0.0/24.
 
 mod firefox;
 
@@ -58,7 +58,7 @@ impl Browser {
     pub(super) fn start_in(directory: tempfile::TempDir, names: &[&str], flags: &[&str]) -> Browser {
         let program = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".into());
         let mut rules: Vec<String> = names.iter().map(|name| format!("MAP {name} 127.0.0.1")).collect();
-        rules.push("MAP * ~NOTFOUND , EXCLUDE 127.0.0.1".into());
+        rules.push("MAP * ~NOTFOUND , EXCLUDE 127.0.0.*".into());
         let mut command = Command::new(&program);
         command
             .args(FLAGS)
@@ -174,16 +174,34 @@ impl Browser {
         self.call("Emulation.setTouchEmulationEnabled", json!({ "enabled": true }));
     }
 
-    /// Scrolls to the element that the expression gives, touches its center, and waits for the click that this causes.
-    pub(super) fn tap(&mut self, element: &str) {
-        let point = self.wait_for(&format!(
+    /// Scrolls to the element that the expression gives, and returns its center once nothing covers that.
+    fn center_of(&mut self, element: &str) -> Value {
+        self.wait_for(&format!(
             "((it) => {{
                 it.scrollIntoView({{ block: 'nearest', inline: 'nearest', behavior: 'instant' }});
                 const box = it.getBoundingClientRect();
                 const [x, y] = [box.x + box.width / 2, box.y + box.height / 2];
                 return it.contains(document.elementFromPoint(x, y)) && {{ x, y }};
             }})({element})"
-        ));
+        ))
+    }
+
+    /// Clicks the center of an element twice. The second click waits until the expression `pause` is true.
+    pub(super) fn double_click(&mut self, element: &str, pause: &str) {
+        let point = self.center_of(element);
+        for (count, condition) in [(1, "true"), (2, pause)] {
+            self.wait_for(condition);
+            for kind in ["mousePressed", "mouseReleased"] {
+                let event =
+                    json!({ "type": kind, "x": point["x"], "y": point["y"], "button": "left", "clickCount": count });
+                self.call("Input.dispatchMouseEvent", event);
+            }
+        }
+    }
+
+    /// Touches the center of an element, and waits for the click that this causes.
+    pub(super) fn tap(&mut self, element: &str) {
+        let point = self.center_of(element);
 
         self.eval(
             "window.isTapping = true;

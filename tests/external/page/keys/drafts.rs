@@ -1,9 +1,9 @@
 //! What becomes of an edited value: its bytes, its conflicts, and the outcome of its save.
 
-use super::{API, click, select, start, synod, wait_for_text};
+use super::{API, click, delay_writes, select, start, synod, wait_for_text};
 use crate::page::browser::Browser;
 use crate::support::{PATIENCE, TestCluster, client};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// An editor with a node behind it.
 struct Editor {
@@ -84,15 +84,20 @@ impl Editor {
         String::from_utf8(stored.expect("it exists").value.into()).expect("text")
     }
 
-    /// Holds back the page's writes until it calls `release()`.
-    fn delay_writes(&mut self) {
-        self.browser.eval(
-            "{ const send = fetch, released = new Promise((resolve) => (window.release = resolve));
-               fetch = async (path, options) => {
-                   if (options.method === 'POST') await (window.isHeld = released);
-                   return send(path, options);
-               }; true }",
-        );
+    /// Presses Ctrl and this key.
+    fn shortcut(&mut self, key: &str) -> &mut Editor {
+        self.browser.call("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": key, "modifiers": 2 }));
+        self
+    }
+
+    fn text(&mut self) -> Value {
+        self.browser.eval("document.getElementById('value').value")
+    }
+
+    /// Saves, and holds back that write until the page calls `release()`.
+    fn save_slowly(&mut self) {
+        delay_writes(&mut self.browser);
+        self.click("save").browser.wait_for("writes === 1");
     }
 }
 
@@ -114,13 +119,46 @@ fn pasted_text_keeps_its_line_ends() {
 }
 
 #[test]
-fn undo_never_mixes_the_old_text_with_the_pasted_form() {
+fn copied_value_keeps_its_bytes() {
     let mut editor = Editor::start();
-    for (old, pasted) in [("1\r\n2", "1x"), ("1\n2", "1\r\nx"), (r#"{"a":1}"#, "[1]")] {
-        editor.open(old).command("selectAll").paste(pasted).command("undo");
-        let saved = editor.mark("1").type_text("7").save();
-        assert!([old, pasted].contains(&saved.replace('7', "1").as_str()), "{old:?} was saved as {saved:?}");
+    for value in ["a\r\nb\r\n", "a\r\nb\nc\\", "\0\u{1}\\x41", r#"{"a": [1,2]}"#] {
+        editor.open(value).command("selectAll").command("copy");
+        assert_eq!(editor.command("paste").save(), value, "into itself");
+        assert_eq!(editor.open("other").command("selectAll").command("paste").save(), value, "into another key");
     }
+    editor.open("a\r\nb\r\nc").mark("a\nb").command("cut");
+    assert_eq!(editor.save(), "\r\nc");
+    assert_eq!(editor.open("<X>").mark("X").command("paste").save(), "<a\r\nb>");
+    assert_eq!(editor.browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn pasted_text_has_escapes_only_on_request() {
+    let mut editor = Editor::start();
+    let json = r#"{"re":"\\d+"}"#;
+    assert_eq!(editor.open("\0").command("selectAll").paste(json).save(), json);
+    assert_eq!(editor.open("\0Y").mark("Y").paste(json).type_text("!").save(), format!("\0{json}!"));
+    assert_eq!(editor.open("old").click("escapes").command("selectAll").paste(r"a\x00").save(), "a\0");
+}
+
+#[test]
+fn crlf_doubles_no_carriage_return() {
+    let mut editor = Editor::start();
+    assert_eq!(editor.open("a\r\nb\nc\r\n").click("crlf").save(), "a\r\nb\r\nc\r\n");
+}
+
+#[test]
+fn undo_takes_back_a_paste_with_its_form() {
+    let mut editor = Editor::start();
+    for (old, pasted) in [("1\r\n2", "x"), ("1\n2", "y\r\nx"), (r#"{"a":1}"#, "[2]")] {
+        editor.open(old).command("selectAll").paste(pasted).command("undo");
+        assert_eq!(editor.mark("1").type_text("7").save(), old.replace('1', "7"));
+    }
+
+    // This paste rewrites all the text, to give it escapes.
+    editor.open("a\\\nX").mark("X").paste("1\r2").shortcut("z");
+    assert_eq!(editor.text(), "a\\\nX");
+    assert_eq!(editor.shortcut("y").save(), "a\\\n1\r2");
 
     // A paste that changes only the text can be taken back.
     editor.open("1\r\n2").mark("2").paste("x\r\ny").command("undo");
@@ -176,6 +214,29 @@ fn conflict_marks_the_other_change() {
 }
 
 #[test]
+fn conflict_counts_the_other_changes() {
+    let mut editor = Editor::start();
+    let lines = Vec::from_iter((1..=40).map(|number| format!("line {number}."))).join("\n");
+    editor.open(&lines).mark("line 1.").type_text("mine").put(&lines.replace(" 9.", "").replace(" 31.", ""));
+    wait_for_text(&mut editor.browser, "conflict-text", "differs in 2 places");
+}
+
+#[test]
+fn lost_answer_of_a_save_is_no_conflict() {
+    let mut editor = Editor::start();
+    editor.open("old").mark("old").type_text("mine").browser.eval(
+        "{ const send = fetch;
+           fetch = async (path, options) => {
+               const response = await send(path, options);
+               if (options.method === 'POST') throw new TypeError('Failed to fetch');
+               return response;
+           }; true }",
+    );
+    assert_eq!(editor.save(), "mine");
+    assert_eq!(editor.browser.eval("document.getElementById('conflict').hidden"), true);
+}
+
+#[test]
 fn conflict_says_that_the_ttl_is_gone() {
     let Editor { cluster, mut browser, .. } = Editor::start();
     synod(&cluster, "put session old --ttl 1h");
@@ -189,8 +250,7 @@ fn conflict_says_that_the_ttl_is_gone() {
 #[test]
 fn slow_save_reports_nothing_under_another_key() {
     let mut editor = Editor::start();
-    editor.open("old").mark("old").type_text("new").delay_writes();
-    editor.click("save").browser.wait_for("'isHeld' in window");
+    editor.open("old").mark("old").type_text("new").save_slowly();
     synod(&editor.cluster, "put other 1");
     editor.browser.eval("location.hash = '#keys/other'");
     wait_for_text(&mut editor.browser, "value", "1");
@@ -205,8 +265,7 @@ fn slow_save_reports_nothing_under_another_key() {
 #[test]
 fn slow_failure_names_its_key() {
     let mut editor = Editor::start();
-    editor.open("old").mark("old").type_text("mine").delay_writes();
-    editor.click("save").browser.wait_for("'isHeld' in window");
+    editor.open("old").mark("old").type_text("mine").save_slowly();
     editor.put("theirs");
     editor.open("other").browser.eval("release()");
 

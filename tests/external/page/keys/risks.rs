@@ -1,6 +1,6 @@
 //! When the key browser asks before a change, when it refuses one, and whether `synod undo` agrees.
 
-use super::{API, API_AND_REDIS, click, rows_are, select, start, synod, wait_for_text};
+use super::{API, API_AND_REDIS, click, rows_are, run_shown_undo, select, start, synod, wait_for_text};
 use crate::page::browser::Browser;
 use crate::support::process::Process;
 use crate::support::redis::Redis;
@@ -12,7 +12,7 @@ const BREAKS_LOCK: &str = "This breaks the lock";
 const NO_UNDO: &str = "synod undo cannot";
 
 /// Waits for the question, and returns its text.
-fn question(browser: &mut Browser) -> String {
+pub(super) fn question(browser: &mut Browser) -> String {
     browser.wait_for("document.getElementById('confirm').open");
     browser.eval("document.getElementById('confirm-text').textContent").as_str().expect("text").into()
 }
@@ -24,7 +24,7 @@ fn answer(browser: &mut Browser, warning: &str, button: &str) {
     click(browser, button);
 }
 
-fn ask_to_delete_prefix(browser: &mut Browser, prefix: &str) -> String {
+pub(super) fn ask_to_delete_prefix(browser: &mut Browser, prefix: &str) -> String {
     browser.type_into("prefix", prefix);
     browser.press_key("Enter");
     click(browser, "delete-prefix");
@@ -100,18 +100,18 @@ fn strings_beyond_the_history_get_a_warning() {
             client.put(format!("{prefix}/{number}"), vec![b'x'; 10_000]).expect("it is written");
         }
     }
-    let last = client.put("marker", "1").expect("it is written");
 
     assert!(!ask_to_delete_prefix(&mut browser, "few/").contains(NO_UNDO));
     click(&mut browser, "confirm-yes");
     wait_for_text(&mut browser, "prefix-outcome", "Deleted 20 keys");
-    synod(&cluster, &format!("undo {}", last + 1));
+    run_shown_undo(&mut browser, "prefix-outcome", &cluster.synod([""; 0]));
     assert_eq!(synod(&cluster, "list few/").lines().count(), 20);
 
     let last = client.put("marker", "2").expect("it is written");
     assert!(ask_to_delete_prefix(&mut browser, "many/").contains(NO_UNDO));
     click(&mut browser, "confirm-yes");
     wait_for_text(&mut browser, "prefix-outcome", "Deleted 30 keys");
+    assert_eq!(browser.eval("document.getElementById('prefix-outcome').value.includes('undo')"), false);
     cluster.synod(["undo", &(last + 1).to_string()]).run();
     assert!(synod(&cluster, "list many/").lines().count() < 30, "the warning was false");
 }
@@ -140,9 +140,8 @@ fn without_a_history_every_loss_gets_a_warning() {
     question(&mut browser);
     synod(&cluster, "put count newer");
     click(&mut browser, "confirm-yes");
-    wait_for_text(&mut browser, "outcome", "Not deleted");
-    wait_for_text(&mut browser, "value", "newer");
-    click(&mut browser, "delete");
+    wait_for_text(&mut browser, "confirm", "newer");
+    assert_eq!(synod(&cluster, "get count"), "newer\n");
     answer(&mut browser, NO_UNDO, "confirm-yes");
     browser.wait_for(&rows_are(&[]));
 }
