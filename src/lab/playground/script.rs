@@ -212,7 +212,7 @@ impl Step {
 }
 
 impl Run {
-    /// The checker's sentence, if agreement is broken, or the output broke a `never` command.
+    /// The checker's sentence, if agreement is broken, or a failure has happened that a `never` command forbids.
     pub fn conflict(&self) -> Option<&str> {
         self.stage.journal().conflict.as_deref()
     }

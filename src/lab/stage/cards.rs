@@ -65,8 +65,13 @@ impl Stage {
         self.nodes.iter().map(card).collect()
     }
 
-    /// What a node has applied to the keys that the client has written.
+    /// The first of a node's [`Stage::pairs`], as a list.
     pub(super) fn data(&self, node: &Node) -> Option<String> {
+        listed(self.pairs(node))
+    }
+
+    /// What a node has applied to the keys that the client has written.
+    pub(super) fn pairs(&self, node: &Node) -> Vec<String> {
         let writes = self.requests.iter().filter_map(|request| request.op.write());
         let keys = writes.flat_map(|op| match op {
             Op::Put { key, .. } | Op::Cas { key, .. } => vec![key],
@@ -77,7 +82,7 @@ impl Stage {
             let found = node.machine.as_ref()?.state().read(key).ok()??;
             Some(pair(key, &found.value))
         });
-        listed(pairs.collect())
+        pairs.collect()
     }
 }
 

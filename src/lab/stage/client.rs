@@ -18,8 +18,12 @@ const BYTES_PER_STEP: u64 = 100;
 
 impl Stage {
     pub(super) fn request_from_text(&mut self, id: NodeId, verb: &str, arguments: &[&str]) -> StageResult {
-        // Scripts write the arguments of a put as `x=1`.
-        let line = format!("{verb} {}", arguments.join(" ").replacen('=', " ", 1));
+        // Scripts write the arguments of a put as `x=1`. A key or value that stands alone is never an option or a comment.
+        let is_plain = |word: &str| !word.contains(['\'', '"', '\\']);
+        let line = match (verb, arguments) {
+            ("put" | "get", [word]) if is_plain(word) => format!("{verb} -- '{}'", word.replacen('=', "' '", 1)),
+            _ => format!("{verb} {}", arguments.join(" ").replacen('=', " ", 1)),
+        };
         let op = parse_line(&line).and_then(|command| command.into_request_op());
         self.send_request(id, op.map_err(|error| error.to_string())?);
         Ok(())
@@ -68,6 +72,8 @@ impl Stage {
     }
 
     pub(super) fn on_reply(&mut self, id: NodeId, request: RequestId, reply: &Reply) {
+        self.check_reply(id, request.request as usize, reply);
+
         let asked = &self.requests[request.request as usize];
         let line = format!("{id} answers {}: {}", of_request(&asked.op), of_reply(reply));
 
@@ -84,6 +90,7 @@ impl Stage {
     /// Does what the gateway does when the client's user loses a right: it closes the connection.
     pub(super) fn forbid_watches(&mut self, id: NodeId) {
         self.journal_event(id, "learns that the client has lost its right", Tone::Plain);
+        self.note_lost_right(id);
         if self.nodes[&id].machine.as_ref().is_some_and(|machine| machine.settings().rules.permit_by_present_file) {
             self.turn(id, vec![Input::ClientGone { connection: CLIENT }]);
         }

@@ -62,8 +62,7 @@
 //! snapshot n1                  takes a snapshot, and removes the entries that it replaces from the log
 //! damage n1                    flips a bit in the newest snapshot
 //! corrupt n1                   changes the applied state without a log entry
-//! never WORDS [| SENTENCE]     the run has failed as soon as a line of output contains these words; the sentence tells
-//!                              a learner what has happened
+//! never stale-read             from now on, the run has failed as soon as this happens; `never/mod.rs` has the names
 //! status [n1], disk n1, waiting, show|hide heartbeats|records|founding|reports|all
 //! show answers, hide answers   shows only answers, with their details, refused connections, shortages of memory,
 //!                              halts and `status`; ends this
@@ -102,7 +101,7 @@ impl Stage {
             result?;
         }
 
-        self.check_output();
+        self.report_failure();
         self.journal_step();
         Ok(self.take_lines())
     }
@@ -247,7 +246,7 @@ impl Stage {
             ("snapshot", [id]) => self.take_snapshot(self.running(id)?)?,
             ("damage", [id]) => self.damage_snapshot(self.known(id)?)?,
             ("corrupt", [id]) => self.turn(self.running(id)?, vec![Input::Corrupt]),
-            ("never", [_, ..]) => self.never(words.join(" "))?,
+            ("never", [failure]) => self.never(failure)?,
             ("status", []) => self.show_status(),
             ("status", [id]) => self.report(self.status_line(self.known(id)?)),
             ("status", [id, facts @ ..]) => self.show_facts(self.running(id)?, facts)?,

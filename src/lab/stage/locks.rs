@@ -62,9 +62,12 @@ impl Stage {
         let holders = self.contenders.iter_mut().filter_map(|(name, contender)| {
             let now = self.nodes[&contender.node].now;
             let holds = matches!(contender.claim.next(now), Step::Done(hold) if !hold.time_left(now).is_zero());
-            holds.then_some(name.as_str())
+            holds.then(|| name.clone())
         });
-        let holders = Vec::from_iter(holders).join(" and ");
+        let holders = Vec::from_iter(holders);
+        self.check_holders(&holders);
+
+        let holders = holders.join(" and ");
         let line =
             format!("{name} wakes: the lock is held by {}", if holders.is_empty() { "nobody" } else { &holders });
         self.journal_event(OUTSIDE, &line, Tone::Plain);

@@ -6,7 +6,7 @@
 //! back. Nothing is random, so a script always has the same output.
 //!
 //! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `locks`, `members`,
-//!   `programs` and `snapshots`. `words`, `entries` and `facts` format the output, and `never` checks it.
+//!   `programs` and `snapshots`. `words`, `entries` and `facts` format the output, and `never` finds failures.
 //! * For the [playground](crate::playground), `journal` keeps `records` of what happened, and `why` explains it.
 //!   `judge` decides what is chosen, and `plain` words the client's messages. `cards` and `roles` describe the nodes, and
 //!   `moves` lists what can happen next.
@@ -141,8 +141,7 @@ pub struct Stage {
     watched_upto: u64,
     /// The processes that have asked for the lock, by name.
     contenders: BTreeMap<String, locks::Contender>,
-    /// Words that no line of output may contain, and what it would mean to a learner.
-    forbidden: Vec<(String, Option<String>)>,
+    checks: never::Checks,
     /// Number of starts of all nodes, which makes each start's token unique.
     starts: u64,
     /// Copies of data directories.
@@ -491,6 +490,7 @@ impl Stage {
 
     /// Lets a node's machine handle an input and apply what is chosen, and carries out the effects.
     fn step_machine(&mut self, id: NodeId, input: Input) {
+        let before = self.before_step(id, &input);
         let node = self.node(id);
         let now = node.now;
         let Some(machine) = &mut node.machine else { return };
@@ -514,6 +514,9 @@ impl Stage {
 
         self.show_applied(id);
         self.journal_chosen(id);
+        if let Some(before) = before {
+            self.check_step(id, &before);
+        }
         self.perform(id, effects);
     }
 

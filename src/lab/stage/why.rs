@@ -76,10 +76,25 @@ impl Reaction<'_> {
                 "sends the chosen entries that it has. They never change, so any node may.".into()
             }
             Some(Message::Chosen { .. }) => "needs no vote for entries that are chosen already.".into(),
-            _ => match self.answers.first() {
-                Some(answer) => format!("reacts to the {kind} with {}.", answer.kind),
-                None => format!("takes the {kind}."),
-            },
+            Some(Message::ReadPosition { .. }) => self.on_read_position(),
+            Some(Message::ReadPositionAnswer { chosen_upto, .. }) if self.rules.ask_for_position => {
+                format!("may answer its waiting reads once it has applied slot {chosen_upto}.")
+            }
+            Some(Message::ReadPositionAnswer { chosen_upto, .. }) => {
+                format!("learns that a read needs slot {chosen_upto}, but it wrongly does not wait for that.")
+            }
+            Some(Message::Recover { .. }) => self.on_recover(),
+            Some(Message::RecoverAnswer(_)) if self.before.is_voting() => {
+                "votes again already, and needs no more answers.".into()
+            }
+            Some(Message::RecoverAnswer(_)) => {
+                format!("notes what node {} has promised and accepted, in place of its own lost state.", self.from.0)
+            }
+            Some(Message::Forgotten { .. }) => "is told that it has forgotten one of its votes.".into(),
+            Some(Message::HandOver { .. }) => "is asked to campaign at once, because the leader is leaving.".into(),
+            Some(Message::Release { ballot }) => format!("need not wait for the lease of {ballot}, which is given up."),
+            Some(Message::Pause { .. }) => format!("notes how long node {} may be silent.", self.from.0),
+            None => self.on_other(kind),
         };
         format!("Node {} {reaction}{}{}", self.to.0, self.consequences(message), self.connection_note())
     }
@@ -349,6 +364,40 @@ impl Reaction<'_> {
         }
     }
 
+    fn on_read_position(&self) -> String {
+        if matches!(self.before.role(), Role::Leader(_)) {
+            "confirms that it still leads, and then names the slot that a read must see.".into()
+        } else {
+            "cannot name the slot that a read must see: it does not lead.".into()
+        }
+    }
+
+    fn on_recover(&self) -> String {
+        let asker = self.from.0;
+        if self.before.is_voting() {
+            format!("tells node {asker} what it has promised and accepted, once that is on its disk.")
+        } else if self.rules.recover_from_the_whole {
+            format!("cannot help node {asker}: it has no votes of its own to report at the moment.")
+        } else {
+            format!("wrongly answers node {asker}, although it has no votes of its own to report.")
+        }
+    }
+
+    /// Explains a message that is no part of Paxos.
+    fn on_other(&self, kind: &str) -> String {
+        let from = self.from.0;
+        match kind {
+            "FORWARD" if matches!(self.before.role(), Role::Leader(_)) => {
+                format!("serves the request that node {from} has passed on, as it would for a client of its own.")
+            }
+            "FORWARD" => format!("cannot serve the request that node {from} has passed on: it does not lead."),
+            "FORWARD_REPLY" => "learns what has become of the request that it passed on.".into(),
+            "PROGRESS" => format!("notes how much of the log node {from} has applied."),
+            "FREE_MEMORY" => format!("notes how much memory node {from} has left."),
+            _ => format!("goes on with the transfer of a snapshot between itself and node {from}."),
+        }
+    }
+
     fn on_pre_vote(&self) -> String {
         match self.answer("PREVOTE_ANSWER").and_then(|answer| answer.value.as_deref()) {
             Some("yes") => "says yes: it has not heard from another leader lately. That promises nothing.".into(),
@@ -431,6 +480,9 @@ pub(super) fn event(note: &Note) -> Option<(String, Tone)> {
         Note::StepsDown { reason, .. } => (format!("steps down: {reason}"), Tone::Bad),
         Note::LostElection { backoff, .. } => (format!("gives up, waits {} ms", backoff.as_millis()), Tone::Bad),
         Note::AcceptorFailed => ("its acceptor fails".into(), Tone::Bad),
+        Note::AcceptorRestarted { promised: Ballot::ZERO, .. } => {
+            ("its acceptor restarts without a promise".into(), Tone::Plain)
+        }
         Note::AcceptorRestarted { promised, .. } => {
             (format!("its acceptor restarts with promise {promised}"), Tone::Plain)
         }

@@ -117,10 +117,10 @@ pub const LESSONS: &[Lesson] = &[
     Lesson {
         name: "compare-ballots",
         topic: "Ballots and promises",
-        rule: "A leader's watermark proves only entries that were accepted at the leader's own ballot.",
-        broken: "A follower considers everything chosen that it has accepted up to the watermark, at any ballot.",
-        look: "A follower still holds an entry that an older leader proposed in vain. The watermark of the new leader \
-               passes that slot, and the follower mistakes the old entry for the chosen one.",
+        rule: "When a leader says that a slot is chosen, that proves only an entry that was accepted at its own ballot.",
+        broken: "A follower takes whatever it has accepted in that slot as chosen, at any ballot.",
+        look: "A follower still holds an entry that an older leader proposed in vain. The new leader says that this \
+               slot is chosen, and the follower mistakes the old entry for the chosen one.",
         shows: "chosen-needs-quorum",
         seed: 8,
         seeds: 300,

@@ -66,6 +66,7 @@ fn late_message_of_a_crashed_node_is_refused_for_its_ballot() {
     let mut playground = Playground::start(&[]);
     for kind in ["PREPARE", "ACCEPT"] {
         playground.select("scenario", "three-nodes");
+        playground.press("#tools", "Start");
         playground.press_at_nodes(&[(2, "Timeout")]);
         if kind == "ACCEPT" {
             playground.press("#network", "Deliver all");
@@ -125,7 +126,7 @@ fn requests_and_replies_are_whole_and_in_plain_words() {
     for (name, labels) in [
         ("watch-without-gaps", ["reports color=red", "reports no change"]),
         ("permit-by-present-file", ["reports password=old", "reports password=new"]),
-        ("run-writes-once", ["done it is now 2", "done found \"2\""]),
+        ("run-writes-once", ["done it is now 1", "done it is now 2"]),
         ("lock-from-sending", ["put job=alice for 3s if absent", "done"]),
         ("expire-by-log-time", ["put token=abc for 1m", "done"]),
         ("keep-client-records", ["did my write run?", "not done too late"]),
@@ -160,4 +161,94 @@ fn every_step_of_a_lesson_changes_the_picture() {
         }
     }
     assert_eq!(unchanged, [""; 0]);
+}
+
+/// A lesson with all controls, after some of its steps.
+fn changed_lesson(name: &str, steps: usize) -> Playground {
+    let mut playground = Playground::start(&["--lesson", name]);
+    playground.press("#offers", "Show all controls");
+    playground.step(steps);
+    playground
+}
+
+#[test]
+fn elections_that_are_won_are_no_duel() {
+    let mut playground = changed_lesson("backoff", 1);
+    for node in [3, 1, 3, 1] {
+        playground.press("#network", "Deliver all");
+        playground.press_at_nodes(&[(node, "Timeout")]);
+    }
+    playground.assert_shows("#nodes", "5.1");
+    assert_eq!(playground.text("#verdict"), "");
+}
+
+#[test]
+fn leader_without_a_majority_may_step_down() {
+    let mut playground = changed_lesson("pre-vote", 1);
+    playground.press_at_nodes(&[(2, "Crash")]);
+    while playground.text("[data-node=\"1\"] .role") == "leader" {
+        playground.press_at_nodes(&[(1, "Timeout")]);
+    }
+    assert_eq!(playground.text("#verdict"), "");
+}
+
+#[test]
+fn stale_read_by_hand_is_a_violation() {
+    let mut playground = changed_lesson("confirm-reads", 4);
+    playground.press_at_nodes(&[(3, "Crash"), (1, "Read")]);
+    playground.assert_shows("#verdict", "Node 1 returns the old value");
+}
+
+#[test]
+fn any_key_and_value_can_be_written() {
+    let mut playground = Playground::start(&[]);
+    playground.select("scenario", "three-nodes");
+    playground.press_at_nodes(&[(1, "Timeout")]);
+    for write in ["x=#1", "x=--ttl", "--stale=-", "#=@a"] {
+        playground.press("#network", "Deliver all");
+        playground.browser.type_into("write", write);
+        playground.press_at_nodes(&[(1, "Write")]);
+        playground.assert_shows("[data-node=\"1\"]", write);
+        playground.press_at_nodes(&[(1, "Read")]);
+        assert_eq!(playground.text("#problem"), "", "{write}");
+    }
+}
+
+#[test]
+fn lessons_use_no_unexplained_words() {
+    let mut playground = Playground::from_file();
+    let recording = playground.browser.eval("document.getElementById('recording').textContent");
+    let (lessons, _meanings) = recording.as_str().and_then(|text| text.rsplit_once("\"words\":")).expect("a recording");
+    for words in
+        ["reacts to the", "takes the FORWARD", "takes the READ", "takes the RECOVER", "promise 0.0", "watermark"]
+    {
+        assert!(!lessons.contains(words), "{words}");
+    }
+
+    playground.select("scenario", "lesson/alpha-window");
+    playground.assert_shows("#task", "2:1.1 is ballot 1.1 of configuration 2");
+}
+
+#[test]
+fn lessons_on_reads_name_the_mistake_that_their_pictures_show() {
+    let mut playground = Playground::from_file();
+    for name in ["confirm-reads", "ask-for-position"] {
+        playground.select("scenario", &format!("lesson/{name}"));
+        let intro = playground.text("#intro");
+        assert!(intro.contains(" wait") && !intro.contains("without asking"), "{intro}");
+    }
+}
+
+#[test]
+fn double_click_on_crash_does_not_restart() {
+    let mut playground = Playground::start(&[]);
+    playground.select("scenario", "three-nodes");
+    let crash = "[...document.querySelectorAll('[data-node=\"2\"] button')].find((it) => it.textContent === 'Crash')";
+    playground.browser.double_click(crash, "document.querySelector('#nodes .down')");
+    playground.wait();
+    playground
+        .browser
+        .double_click("document.getElementById('step')", "document.getElementById('position').value === '2'");
+    playground.wait();
+    assert_eq!(playground.browser.eval("document.getElementById('position').value"), "3");
 }
