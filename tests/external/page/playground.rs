@@ -26,18 +26,14 @@ const CONTROLS_MAX: usize = 20;
 /// A browser that shows the playground.
 struct Playground {
     /// `synod playground`, unless the page is a file.
-    _server: Option<Process>,
+    server: Option<Process>,
     browser: Browser,
 }
 
 impl Playground {
     fn start(arguments: &[&str]) -> Playground {
-        let mut server = Process::spawn(synod(["playground", "--port", "0"]).args(arguments).stdout(Stdio::piped()));
-        let output = server.0.stdout.take();
-        let mut line = String::new();
-        let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
-        read.expect("synod prints its address");
-        Playground::open(line.split(' ').nth(1).expect("an address"), Some(server))
+        let (server, url) = serve(0, arguments);
+        Playground::open(&url, Some(server))
     }
 
     /// The page in `docs`, without a server.
@@ -46,7 +42,7 @@ impl Playground {
     }
 
     fn open(url: &str, server: Option<Process>) -> Playground {
-        let mut playground = Playground { _server: server, browser: Browser::start(&[]) };
+        let mut playground = Playground { server, browser: Browser::start(&[]) };
         playground.browser.resize(1366, 768);
         playground.set_motion("reduce");
         playground.browser.open(url);
@@ -176,6 +172,17 @@ impl Playground {
         let name = path.file_name().expect("a name");
         self.browser.wait_for(&format!("document.getElementById('guide').innerText.includes({name:?})"));
     }
+}
+
+/// Starts `synod playground` at this port, or at any with 0. Returns it, and its address.
+fn serve(port: u16, arguments: &[&str]) -> (Process, String) {
+    let mut command = synod(["playground", "--port", &port.to_string()]);
+    let mut server = Process::spawn(command.args(arguments).stdout(Stdio::piped()));
+    let output = server.0.stdout.take();
+    let mut line = String::new();
+    let read = BufReader::new(output.expect("a pipe")).read_line(&mut line);
+    read.expect("synod prints its address");
+    (server, line.split(' ').nth(1).expect("an address").into())
 }
 
 /// The number of steps after the one that creates the cluster.

@@ -18,6 +18,9 @@ const TITLES = {
   "Wait 10 ms": "Let 10 ms pass at all nodes, without delivering anything",
 };
 
+/** A learner presses these several times in a row. Any other button may turn into its opposite, so a double click counts once. */
+const REPEATED_MOVES = new Set(["Timeout", "Deliver", "Deliver all", "Wait 10 ms"]);
+
 /** The position of the timer among a card's facts. */
 const TIMER_FACT = 2;
 
@@ -52,7 +55,7 @@ function actionOf([name, command]) {
     byId("write").value = next;
     keepCourse();
   };
-  return { name, title: TITLES[name], run: byHand(run), isPrimary: completed(command) === plannedCommand() };
+  return { name, title: TITLES[name], run: byHand(run), repeats: REPEATED_MOVES.has(name), isPrimary: completed(command) === plannedCommand() };
 }
 
 const plannedWrite = () => /^put n\d (\S+)$/.exec(plannedCommand() ?? "")?.[1];

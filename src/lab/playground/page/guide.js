@@ -64,6 +64,7 @@ function offers() {
     }),
     isChallenge && !isGuided && offer("Show a solution", () => change({ isGuided: true, commands: [], at: 0, attempt: { commands, at } })),
     isChallenge && isGuided && offer(attempt.at > 0 ? "Return to your moves" : "Try it yourself", () => change({ isGuided: false, ...attempt })),
+    at > 0 && (isFinished || !isGuided) && offer("Start again", () => goTo(0)),
     hasFewControls(scenario) && !scenario.scenes && offer(controls.showsAll ? "Show fewer controls" : "Show all controls", () => {
       controls.showsAll = !controls.showsAll;
       course.onChange(null);

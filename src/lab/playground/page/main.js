@@ -72,6 +72,7 @@ course.onChange = (problem) => {
   showText("problem", problem, "notice failed");
   if (problem && (course.scenario === null || isInStory())) {
     showState(TITLE, problem, "gone");
+    if (isInStory()) stayInStory();
     return;
   }
   if (problem) byId("problem").scrollIntoView({ block: "nearest" });
@@ -132,6 +133,8 @@ function onKey(event) {
 
 async function start() {
   document.title = TITLE;
+  // A place is drawn only after the browser would have scrolled to it.
+  history.scrollRestoration = "manual";
   showState(TITLE, "Loading…", "paused");
   const catalog = RECORDING ?? await (await fetch("/catalog.json", { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })).json();
   showState(TITLE, STATE, "paused");

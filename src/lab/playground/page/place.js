@@ -22,43 +22,55 @@ function showPlace(kind, id) {
   if (location.hash !== `#${id}`) history.pushState(null, "", `#${id}`);
 }
 
-function keepCourse() {
-  const { scenario, commands, at, isGuided, attempt } = course;
-  const loaded = scenario.kind === "script" ? scenario : null;
-  const kept = { commands, at, isGuided, attempt, showsAll: controls.showsAll, write: byId("write").value, loaded };
+/**
+ * @param {string} name
+ * @param {object} value
+ */
+function keep(name, value) {
   try {
-    sessionStorage.setItem(`course ${scenario.id}`, JSON.stringify(kept));
+    sessionStorage.setItem(name, JSON.stringify(value));
   } catch {
     // The storage is full, or the browser forbids it. The page works without it.
   }
 }
 
-/**
- * @param {string} id
- * @returns {?KeptCourse}
- */
-function keptCourse(id) {
+/** @type {(name: string) => ?object} */
+function kept(name) {
   try {
-    return JSON.parse(sessionStorage.getItem(`course ${id}`));
+    return JSON.parse(sessionStorage.getItem(name));
   } catch {
     return null;
   }
 }
 
+function keepCourse() {
+  const { scenario, commands, at, isGuided, attempt } = course;
+  const loaded = scenario.kind === "script" ? scenario : null;
+  keep(`course ${scenario.id}`, { commands, at, isGuided, attempt, showsAll: controls.showsAll, write: byId("write").value, loaded });
+}
+
+/** @type {(id: string) => ?KeptCourse} */
+const keptCourse = (id) => kept(`course ${id}`);
+
 /**
- * Opens a scenario at its start.
+ * Opens a scenario where the learner has left it, whether the way there is the menu, a link or a button.
  * @param {object} scenario
  */
 async function open(scenario) {
-  if (scenario.kind === "story") return openStory(0);
+  if (scenario.kind === "story") return openStory(story.at);
+  const left = keptCourse(scenario.id);
+  return left ? resume(scenario, left) : begin(scenario);
+}
+
+/** @param {object} scenario */
+async function begin(scenario) {
   byId("write").value = "x=1";
   await enter({ scenario, commands: [], at: 0, isGuided: scenario.kind !== "challenge" && scenario.kind !== "free", attempt: null });
 }
 
 /**
- * Opens a scenario where the learner has left it.
  * @param {object} scenario
- * @param {KeptCourse} kept
+ * @param {KeptCourse} left
  */
 async function resume(scenario, { commands, at, isGuided, attempt, showsAll, write }) {
   controls.showsAll = showsAll;
@@ -67,7 +79,7 @@ async function resume(scenario, { commands, at, isGuided, attempt, showsAll, wri
   if ((await enter({ scenario, commands, at, isGuided, attempt })) || course.ticket !== ticket) return;
 
   // Another version of the playground may not be able to play these steps.
-  await open(scenario);
+  await begin(scenario);
   if (course.scenario === scenario && course.at === 0) course.onChange("Your earlier steps cannot be played, so this run begins again.");
 }
 
@@ -95,6 +107,13 @@ function openStory(at) {
   showStory(at);
 }
 
+/** A scenario could not be opened. Its link and its entry in the menu must work again, so they must not count as the place. */
+function stayInStory() {
+  history.replaceState(null, "", `#story/${story.at + 1}`);
+  byId("scenario").value = "story";
+  scrollTo(0, 0);
+}
+
 /** The story's last screen, with its list of lessons in view. */
 function openLessons() {
   byId("all-lessons").open = true;
@@ -111,11 +130,10 @@ async function openLinked() {
   const screen = story.screens.findIndex((_, at) => id === `story/${at + 1}`);
   if (screen >= 0) return openStory(screen);
 
-  const kept = keptCourse(id);
-  if (kept?.loaded) listLoaded(kept.loaded);
+  const loaded = keptCourse(id)?.loaded;
+  if (loaded) listLoaded(loaded);
   const scenario = scenarioNamed(id);
-  if (!scenario) return openUnknown(id);
-  return kept ? resume(scenario, kept) : open(scenario);
+  return scenario ? open(scenario) : openUnknown(id);
 }
 
 /**

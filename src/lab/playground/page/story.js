@@ -5,8 +5,9 @@
  * screens  { chapter, step, name, title, paragraphs, question }. `step` counts within the chapter, and only a screen that
  *          begins a part of the story has a `name`.
  * answers  what the learner has picked, by the number of the screen that asked
+ * left     how far the page and the list of lessons were scrolled when the learner opened a lesson from it
  */
-const story = { screens: [], at: 0, answers: new Map(), onEnd: () => {} };
+const story = { screens: [], at: 0, answers: new Map(), left: null, onEnd: () => {} };
 
 /** The lessons that the last screen suggests. */
 const SUGGESTED = ["lesson/majority", "lesson/sync-before-promise", "lesson/confirm-reads"];
@@ -45,7 +46,8 @@ function chapterLinks() {
 }
 
 function startStory(chapters, lessons, onEnd) {
-  Object.assign(story, { screens: chapters.flatMap(screensOf), onEnd });
+  const { at = 0, answers = [] } = kept("story") ?? {};
+  Object.assign(story, { screens: chapters.flatMap(screensOf), at, answers: new Map(answers), onEnd });
   byId("chapters").replaceChildren(...chapterLinks());
   byId("suggested").replaceChildren(...lessons.filter(({ id }) => SUGGESTED.includes(id)).map(({ id, topic, title, rule }) =>
     make("a", { href: `#${id}` }, make("small", {}, topic), make("strong", {}, title), make("span", {}, `The rule: ${rule}`))));
@@ -57,10 +59,12 @@ function startStory(chapters, lessons, onEnd) {
 const stressed = (text) => text.split("*").map((part, at) => (at % 2 ? make("strong", {}, part) : part));
 
 function showStory(at) {
-  const isNext = at === story.at + 1 && document.body.dataset.kind === "story";
+  const isBack = !isInStory();
+  const isNext = at === story.at + 1 && !isBack;
   story.at = Math.max(0, Math.min(at, story.screens.length - 1));
   const { chapter, step, name, title, paragraphs, question } = story.screens[story.at];
   showPlace("story", `story/${story.at + 1}`);
+  keep("story", { at: story.at, answers: [...story.answers] });
   showText("unknown-place", null);
   byId("scenario").value = "story";
   showChapters();
@@ -79,7 +83,9 @@ function showStory(at) {
   byId("picture").hidden = isLastScreen();
   const hasLearner = story.screens.slice(0, story.at + 1).some((screen) => screen.paragraphs.join().includes("*learner*"));
   showPicture(chapter, step, { hasLearner, isMoving: isNext && !name && !isCalm.matches });
-  scrollTo(0, 0);
+  const { page = 0, list = 0 } = (isBack && isLastScreen() && story.left) || {};
+  scrollTo(0, page);
+  byId("lessons").scrollTop = list;
   byId("story-words").scrollTop = 0;
 }
 
@@ -117,5 +123,6 @@ function showVerdict() {
 const storyNext = () => (isLastScreen() ? story.onEnd() : showStory(story.at + 1));
 const storyBack = () => showStory(story.at - 1);
 
+byId("lessons").addEventListener("click", () => (story.left = { page: scrollY, list: byId("lessons").scrollTop }));
 byId("story-next").addEventListener("click", storyNext);
 byId("story-back").addEventListener("click", storyBack);

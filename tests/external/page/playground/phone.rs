@@ -113,3 +113,48 @@ fn cards_of_lessons_cut_nothing_off() {
         }
     }
 }
+
+#[test]
+fn arrows_cover_no_node_on_a_small_phone() {
+    let mut playground = Playground::start(&[]).on_phone();
+    playground.browser.resize(375, 553);
+    let is_in_the_way = "[...document.querySelectorAll('#exchange, #ballots')].some((it) => it.checkVisibility() && (
+        it.getBoundingClientRect().top < document.getElementById('story-nodes').getBoundingClientRect().bottom
+            || it.scrollHeight > it.clientHeight + 1))";
+    let mut covered = Vec::new();
+    while playground.text("#lessons").is_empty() {
+        if playground.browser.eval(is_in_the_way) == true {
+            covered.push(playground.text("#story-place"));
+        }
+        playground.browser.eval("document.getElementById('story-next').click()");
+    }
+    assert_eq!(covered, [""; 0], "the arrows cover the nodes, or take a swipe for themselves");
+}
+
+#[test]
+fn back_returns_to_the_place_in_the_list_of_lessons() {
+    let mut playground = Playground::start(&["--lesson", "majority"]).on_phone();
+    playground.tap_offer("All lessons");
+    let link = "document.querySelector('#topics a[href$=\"alpha-window\"]')";
+    playground.browser.eval(&format!("{link}.scrollIntoView({{ block: 'center' }})"));
+    playground.tap(link);
+    playground.browser.wait_for("document.body.dataset.kind === 'lesson'");
+
+    playground.browser.back();
+    playground.browser.wait_for("document.body.dataset.kind === 'story'");
+    assert!(playground.is_in_view(link));
+}
+
+#[test]
+fn step_stays_under_the_thumb() {
+    let mut playground = Playground::start(&["--lesson", "confirm-reads"]).on_phone();
+    let step = "document.getElementById('step')";
+    let place = format!("(({{ x, y, height }}) => [x, y, height])({step}.getBoundingClientRect())");
+    let first = playground.browser.eval(&place);
+    assert!(first[2].as_f64() >= Some(44.0), "{first}");
+
+    while playground.text("#verdict").is_empty() {
+        playground.tap(step);
+        assert_eq!(playground.browser.eval(&place), first);
+    }
+}

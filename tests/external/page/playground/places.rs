@@ -1,6 +1,7 @@
 //! The learner's place survives Back, a reload and a look at the solution.
 
-use super::Playground;
+use super::{Playground, serve};
+use crate::support::ports::Ports;
 use serde_json::json;
 
 impl Playground {
@@ -42,11 +43,6 @@ fn reload_keeps_the_step_of_a_lesson() {
     playground.reload();
     playground.assert_shows("#position-text", "step 4 of 9");
     playground.assert_shows("[data-node=\"5\"]", "candidate");
-
-    // The menu opens it from its start.
-    playground.select("scenario", "lesson/backoff");
-    playground.select("scenario", "lesson/majority");
-    playground.assert_shows("#position-text", "step 0 of 9");
 }
 
 #[test]
@@ -128,4 +124,51 @@ fn unknown_address_gets_a_notice() {
 
     playground.press("#story-turn", "Next");
     assert_eq!(playground.browser.eval(notices), "");
+}
+
+#[test]
+fn menu_returns_to_own_moves() {
+    let mut playground = Playground::start(&[]);
+    playground.select("scenario", "challenge/adoption");
+    playground.press_at_nodes(&[(1, "Write"), (3, "Timeout")]);
+    let cards = playground.text("#nodes");
+
+    playground.select("scenario", "rescue");
+    playground.select("scenario", "challenge/adoption");
+    playground.assert_shows("#position-text", "step 2 of 2");
+    assert_eq!(playground.text("#nodes"), cards);
+
+    playground.press("#offers", "Start again");
+    playground.assert_shows("#position-text", "step 0 of 2");
+}
+
+#[test]
+fn reload_keeps_a_wrong_answer() {
+    let mut playground = Playground::start(&[]);
+    while !playground.text("#story-verdict").contains("Not quite") {
+        let button =
+            "document.querySelector('#question:not([hidden]) button') ?? document.getElementById('story-next')";
+        playground.browser.eval(&format!("({button}).click()"));
+    }
+    playground.reload();
+    playground.assert_shows("#story-verdict", "Not quite");
+}
+
+#[test]
+fn link_to_a_lesson_works_after_a_restart() {
+    let ports = Ports::reserve();
+    let (server, url) = serve(ports.base, &[]);
+    let mut playground = Playground::open(&url, Some(server));
+    playground.click("document.querySelector('#chapters a:last-child')");
+    playground.browser.wait_for("document.getElementById('lessons').checkVisibility()");
+    let link = "document.querySelector('#suggested a')";
+
+    playground.server = None;
+    playground.click(link);
+    playground.browser.wait_for("document.getElementById('state').textContent.includes('does not answer')");
+    playground.wait();
+
+    playground.server = Some(serve(ports.base, &[]).0);
+    playground.click(link);
+    playground.browser.wait_for("document.body.dataset.kind === 'lesson'");
 }
