@@ -45,6 +45,8 @@ pub(crate) static LIVE: LazyLock<Document> = LazyLock::new(|| {
             include_str!("live/values.js"),
             include_str!("live/quota.js"),
             include_str!("live/health.js"),
+            include_str!("live/links.js"),
+            include_str!("live/requests.js"),
             include_str!("live/cluster.js"),
             include_str!("live/replay.js"),
             include_str!("live/log.js"),

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId, Slot};
+use synod_proto::kv::{Action, Condition, Test, Txn};
 use synod_redis::spec::Spec;
 
 /// The operations that carry Redis commands.
@@ -153,6 +154,22 @@ pub struct Times {
 pub fn is_read(op: &str) -> bool {
     ["get", "get_stale", "query", "query_stale", "elements", READ_PROGRAM].contains(&op)
         || redis_command(op).is_some_and(|spec| !spec.is_write())
+}
+
+/// The command that a transaction stands for, with its action. Clients send `incr`, `expire` and a `put` with a TTL as
+/// transactions, which may also read the key's old value.
+pub(crate) fn single_write<B>(txn: &Txn<B>) -> Option<(&'static str, &Action<B>)> {
+    let ([action] | [Action::Get { .. }, action]) = &txn.then[..] else { return None };
+    if !action.writes_key() || !matches!(&txn.otherwise[..], [] | [Action::Get { .. }]) {
+        return None;
+    }
+
+    let is_put = matches!(action, Action::Put { .. } | Action::PutWithLease { .. });
+    match &txn.conditions[..] {
+        [] | [Condition { test: Test::Absent, .. }] if is_put => Some(("put", action)),
+        [] => Some((action.name(), action)),
+        _ => None,
+    }
 }
 
 fn redis_command(op: &str) -> Option<&'static Spec> {

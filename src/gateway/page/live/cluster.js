@@ -50,8 +50,12 @@ function showCluster() {
 function showStaleCluster() {
   const { trace } = seen;
   const leader = leaderOf(trace);
-  const cards = trace.nodes.map((node) => cardOf(node, leader, false)).map((card) => ({
-    ...card, tone: "stale", role: card.id === leader ? "was leader" : "unknown", problem: `as of ${clock(trace.now_us).slice(0, 8)}`,
+  const lastRole = ({ id, up }) => {
+    if (!up) return "was silent";
+    return id === leader ? "was leader" : "unknown";
+  };
+  const cards = trace.nodes.map((node) => ({
+    ...cardOf(node, leader, false), tone: "stale", role: lastRole(node), problem: `as of ${clock(trace.now_us).slice(0, 8)}`,
   }));
   showCards(cards);
   drawMap(trace, cards);
@@ -72,7 +76,7 @@ function cardOf(node, leader, isSick) {
   return {
     id: node.id,
     ...roleOf(node, leader, isSick),
-    href: node.id === seen.trace.viewpoint ? null : pageOf(node),
+    href: pageOf(node),
     problem: node.up ? faults.join("; ") || (isSick ? "check its network and CPU" : "") : node.problem,
     facts: [["promised", status?.promised], ["applied slot", status?.applied]],
     children: [make("dl", { class: "plots" },
@@ -113,11 +117,6 @@ function plot(label, values, text) {
   const viewBox = `0 0 ${Math.max(1, values.length - 1)} 18`;
   const line = draw("svg", { viewBox, "aria-hidden": "true", preserveAspectRatio: "none" }, draw("path", { d: path }));
   return make("div", {}, make("dt", {}, label), line, make("dd", {}, text));
-}
-
-/** The address of the page of a node, if the trace names it. */
-function pageOf(node) {
-  return /^[\w.:[\]-]+$/.test(node.page ?? "") ? `${location.protocol}//${node.page}/` : null;
 }
 
 /** Where each node is on the map. */

@@ -17,13 +17,16 @@ const RECORDS_KEPT = 7_000;
 /** While somebody reads, nothing that is drawn is dropped. Beyond this, nothing new is added. */
 const RECORDS_MAX_READING = 40_000;
 
-/** `heardUs`: by node, the time of the last trace with its report. `heartbeatsFromUs`: older heartbeats were dropped. */
+/**
+ * `heardUs`: by node, the time of the last trace with its report. `heartbeatsFromUs`: older heartbeats were dropped. `pinned`:
+ * the records that the tour points at, which stay however old they are.
+ */
 const seen = {};
 
 function forget() {
   Object.assign(seen, {
     messages: [], syncs: [], requests: [], notes: [], gaps: [], slots: new Map(), heardUs: new Map(), trace: null,
-    untilUs: -Infinity, heartbeatsFromUs: -Infinity, startUnixMs: null, isFull: false,
+    untilUs: -Infinity, heartbeatsFromUs: -Infinity, startUnixMs: null, isFull: false, pinned: new Set(),
   });
 }
 forget();
@@ -150,9 +153,11 @@ function trim(trace) {
   const times = kinds.flatMap(([name, { at }]) => seen[name].filter((record) => !isHeartbeat(record)).map(at));
   const fromUs = times.sort((a, b) => b - a)[RECORDS_KEPT];
 
-  for (const [name, { at }] of kinds) {
-    const remembered = trace[name].filter((record) => at(record) < fromUs);
-    seen[name] = [...remembered, ...seen[name].filter((record) => at(record) >= fromUs)];
+  for (const [name, { at, key }] of kinds) {
+    const pinned = seen[name].filter((record) => at(record) < fromUs && seen.pinned.has(record));
+    const isPinned = (record) => pinned.some((other) => key(other) === key(record) && isNear(at(other), at(record)));
+    const remembered = trace[name].filter((record) => at(record) < fromUs && !isPinned(record));
+    seen[name] = [...pinned, ...remembered, ...seen[name].filter((record) => at(record) >= fromUs)];
   }
   seen.gaps = [{ from_us: -Infinity, to_us: fromUs }, ...seen.gaps.filter((gap) => gap.to_us > fromUs)];
 }

@@ -28,7 +28,7 @@ function showLog() {
   rows.pop().replaceWith(numberRow(slots));
   rows.forEach((row, at) => fillRow(row, slots, nodes[at]));
   // Slots that left on the left side must not move the others.
-  const moved = (slots[0].slot - (box.firstSlot ?? slots[0].slot)) * CELL_WIDTH;
+  const moved = (slots[0].slot - (box.firstSlot ?? slots[0].slot)) * parseFloat(getComputedStyle(box).getPropertyValue("--cell-width"));
   box.firstSlot = slots[0].slot;
   box.scrollLeft = isAtEnd && !hasFocus ? box.scrollWidth : Math.max(0, left - moved);
   if (hasFocus) box.querySelector("[tabindex='0']")?.focus({ preventScroll: true });
@@ -47,8 +47,6 @@ function fillRow(row, slots, node) {
   slots.forEach((slot, at) => fillCell(row.children[at + 1], slot, node));
 }
 
-const CELL_WIDTH = 22;
-
 /** One band for the slots of each ballot. */
 function ballotRow(slots) {
   const bands = [];
@@ -58,7 +56,7 @@ function ballotRow(slots) {
   }
   const shown = bands.map(({ ballot, count }) => {
     const band = make("span", { class: "band", title: `ballot ${ballot}` }, make("b", {}, count > 1 ? String(ballot ?? "–") : ""));
-    band.style.width = `${count * CELL_WIDTH - 2}px`;
+    band.style.width = `calc(${count} * var(--cell-width) - 2px)`;
     return band;
   });
   return make("div", { class: "ballots", "aria-hidden": "true" }, make("span", { class: "corner" }, "ballot"), ...shown);
@@ -96,10 +94,25 @@ function stateOf(slot, node) {
 }
 
 const ENTRIES = {
-  data: "It holds the writes that reached the leader together.",
   config: "It holds the list of members.",
   version: "It holds the version of the protocol.",
 };
+
+/** @type {(slot: object) => ?object} The entry that this page's node has in the slot, if the user may see it. */
+const ownEntry = ({ slot }) => seen.trace.entries?.find((entry) => entry.slot === slot);
+
+/** @type {(entry: ?object) => boolean} */
+const isChosenEntry = (entry) => entry?.state === "chosen" || entry?.state === "applied";
+
+/** @type {(slot: object) => string} */
+function purposeOf(slot) {
+  if (slot.entry === "noop") return purposeOfNoop(slot);
+  const entry = ownEntry(slot);
+  if (slot.entry !== "data" || !isChosenEntry(entry)) return ENTRIES[slot.entry] ?? "";
+  if (entry.retry_of) return `It repeats a write of slot ${entry.retry_of}, whose answer was missing. The write runs only once.`;
+  if (entry.last_part) return `The parts are applied together in slot ${entry.last_part}, as one write.`;
+  return entry.commands > 0 ? "It holds the writes that reached the leader together." : "";
+}
 
 /** A new leader fills the gaps between the slots that it rescues, and then adds its barrier. Later no-ops tell the time. */
 function purposeOfNoop({ slot, ballot }) {
@@ -119,8 +132,9 @@ function purposeOfNoop({ slot, ballot }) {
  */
 function contentFields(slot) {
   const { viewpoint, entries: own } = seen.trace;
-  const entry = own.find((other) => other.slot === slot.slot);
-  if (entry?.state === "chosen" || entry?.state === "applied") return slot.entry === "data" ? [["writes", contentOf(entry)]] : [];
+  if (own === null) return slot.entry === "data" ? [["writes", "hidden from this user, who may not read all keys"]] : [];
+  const entry = ownEntry(slot);
+  if (isChosenEntry(entry)) return slot.entry === "data" ? [["writes", contentOf(entry)]] : [];
 
   const fields = [];
   const isChosen = Object.values(slot.nodes).some((state) => state !== "accepted");
@@ -136,8 +150,7 @@ function showSlot(slot) {
   const states = groups.map(([state, ids]) => [state, ids.map((id) => `n${id}`).join(" ")]);
   const parts = [
     make("h2", {}, `Slot ${slot.slot}`), fieldList([["ballot", slot.ballot ?? "–"], ...contentFields(slot), ...states]),
-    make("p", {}, slot.entry === "noop" ? purposeOfNoop(slot) : (ENTRIES[slot.entry] ?? ""),
-      slot.taken_over ? " An older leader had begun it, and a new one proposed it again." : ""),
+    make("p", {}, purposeOf(slot), slot.taken_over ? " An older leader had begun it, and a new one proposed it again." : ""),
   ];
 
   // A screen reader reads the panel whenever it is replaced.

@@ -6,7 +6,6 @@ const TIMEOUT_MS = 4_000;
 const LATE_MS = 500;
 /** Events of each node in a trace. */
 const EVENTS = { first: 1_000, min: 400, max: 4_000 };
-const REQUESTS_LISTED = 25;
 
 /** `eventsPerMs`: how many events a node had lately. `lastMs`: when the last trace arrived. */
 const poll = { eventsPerMs: null, lastMs: 0, failures: 0, isOpen: false, isPaused: false, timer: null, isAsking: false };
@@ -90,12 +89,12 @@ function eventsNeeded() {
 function show(trace) {
   byId("main").hidden = false;
   byId("gone").hidden = true;
-  // A Redis command has the operation `program`, which would tell the reader nothing.
-  for (const record of trace.requests) record.op = record.command ?? record.op;
+  nameRequests(trace);
   if (seen.trace && (trace.start !== seen.trace.start || trace.viewpoint !== seen.trace.viewpoint)) startAfresh();
   poll.lastMs = performance.now();
   remember(trace);
   rememberEntries(trace);
+  linkAttempts();
   sample(trace);
   showCluster();
   showLog();
@@ -137,30 +136,15 @@ function showViewpoint() {
 function showGone(error) {
   poll.failures += 1;
   showState(session.clusterName, "No answer", "gone");
-  sayHealth("Unknown", "this page cannot reach its node");
+  const silent = (seen.trace?.nodes ?? []).filter(({ up }) => !up).map(({ id }) => id);
+  sayHealth("Unknown", `this page cannot reach its node${silent.length > 0 ? `, which had no answer from ${nodesText(silent)}` : ""}`);
   if (poll.failures > 1 && !byId("gone").hidden) return;
   if (seen.trace) showStaleCluster();
 
-  const others = (seen.trace?.nodes ?? []).filter((node) => node.id !== seen.trace.viewpoint && pageOf(node));
   const name = seen.trace ? `Node ${seen.trace.viewpoint}` : "This node";
-  const links = others.map((node) => make("a", { href: pageOf(node) }, `Node ${node.id}`));
   const reason = error instanceof TypeError || error.name === "TimeoutError" ? "" : ` (${shorten(error.message, 200)})`;
-  byId("gone").replaceChildren(
-    `${name} does not answer${reason}. This page keeps asking. `,
-    ...(links.length > 0 ? ["Continue at another one: ", ...links.flatMap((link) => [link, " "])] : []));
+  byId("gone").replaceChildren(`${name} does not answer${reason}. This page keeps asking. `, ...(seen.trace ? waysOn() : []));
   byId("gone").hidden = false;
-}
-
-/** Fills *Follow* with the newest requests. */
-function listRequests() {
-  const list = byId("requests");
-  if (isDroppedDown(list)) return;
-
-  const options = seen.requests.slice(-REQUESTS_LISTED).reverse().map((request) => {
-    const name = `${shorten(requestName(request), 30)}, ${duration(request.took_us)}`;
-    return Object.assign(make("option", { selected: request === view.request }, name), { request });
-  });
-  list.replaceChildren(make("option", {}, "a request…"), ...options);
 }
 
 function startPolling() {

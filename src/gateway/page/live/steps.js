@@ -40,7 +40,7 @@ function rescueOf(reply) {
  * A button sends its `commands`, each `[node, command]`, together, and then those of `next`. Both, and the tests, get the
  * values of the fields and the `leader` at the time of the click. The tests also get the `notes` since then, and the first
  * ACCEPT of the `winner` of an election. `seconds`: how long its fault lasts. `follows`: the diagram follows its request.
- * `outcome`: what the trace shows of the reply, as a sentence.
+ * `outcome`: what the trace shows of the reply, as a sentence. A step that `isFault` needs a second voter.
  */
 const TOUR = [
   {
@@ -65,6 +65,7 @@ const TOUR = [
   },
   {
     title: "Fail an acceptor",
+    isFault: true,
     about: "The part of a node that votes fails for 10 s, and forgets what it had in memory.",
     fields: [{ name: "node", choose: (others) => others[0] }],
     buttons: [{ name: "Fail it", seconds: 10, commands: ({ node }) => [[node, "fault acceptor down 10s"]] }, { name: "Write", isAside: true }],
@@ -79,6 +80,7 @@ const TOUR = [
   },
   {
     title: "Cut a link",
+    isFault: true,
     about: "For 10 s, all messages between the leader and another node are lost.",
     fields: [{ name: "node", choose: (others) => others.at(-1) }],
     buttons: [{ name: "Cut it", seconds: 10, commands: ({ node, leader }) => [[leader, `fault drop ${node} 10s`]] }, { name: "Write", isAside: true }],
@@ -99,10 +101,11 @@ const TOUR = [
   },
   {
     title: "Stop the leader for 5 s",
+    isFault: true,
     about: "It neither reads nor answers, like a machine that hangs.",
     buttons: [{ name: "Stop it", seconds: 5, commands: ({ leader }) => [[leader, "fault pause 5s"]] }],
     caution: () => leaderOf(seen.trace) === seen.trace.viewpoint &&
-      "This page comes from the leader, so it stands still, too, and then shows what happened. To watch live, click another node's name.",
+      "This page comes from the leader, so it stands still, too, and then shows what happened. To watch live, open another node's page.",
     watch: [
       [
         "When the heartbeats stop, a node asks with PREVOTE whether the others miss the leader, too.",
@@ -121,6 +124,7 @@ const TOUR = [
   },
   {
     title: "Rescue an accepted write",
+    isFault: true,
     about: "The leader proposes a write, and from that moment hears nothing for 3 s.",
     fields: [{ name: "key", value: "color" }, { name: "value", value: "green" }],
     buttons: [{
@@ -147,6 +151,7 @@ const TOUR = [
   },
   {
     title: "Start a duel",
+    isFault: true,
     about: "For 3 s, two nodes want to lead and never wait for each other.",
     buttons: [{ name: "Start it", seconds: 3, commands: () => votersOf(seen.trace).slice(0, 2).map((id) => [id, "fault duel 3s"]) }],
     watch: [

@@ -1,9 +1,18 @@
 // Runs the tour: sends the commands of a step, and points at what they caused.
 
-/** How long a result stays, unless it lasts as long as a fault or has an `outcome`. */
+/** How long a success stays, unless it lasts as long as a fault or has an `outcome`. A failure stays until the next press. */
 const RESULT_SECONDS = 10;
+/** A node answers within 8 s, and a fault of the tour may stop it for 5 s before. */
+const ORDER_TIMEOUT_MS = 15_000;
+/** A node that has not ended its faults after this time is named. */
+const CLEAR_TIMEOUT_MS = 2_000;
+/** What a command does, by its first word. */
+const DONE_WORDS = { put: "written", get: "read", fault: "started" };
 
-/** By step: when its button was pressed, and with which values. */
+/**
+ * By step: the `values` with which its button was pressed, the time of its events from `afterUs` to `untilUs`, and the record
+ * that was `found` for each line to watch for.
+ */
 const begun = new Map();
 /** The request of the last button, `{ key, afterUs }` until a trace shows it; then the `followed` request. */
 const wanted = { request: null, followed: null };
@@ -11,23 +20,41 @@ const wanted = { request: null, followed: null };
 /** @type {(list: HTMLSelectElement) => boolean} Its options must not move then. `:is` tolerates a browser without `:open`. */
 const isDroppedDown = (list) => list.matches(":is(:open)");
 
-/** Has a node carry out a command. Returns whether it did, and what to say about it. */
-async function order(node, command) {
+/**
+ * Has a node carry out a command.
+ * @param {number | "leader"} node
+ * @param {string} command
+ * @param {number} [timeoutMs]
+ * @returns {Promise<{ isDone: boolean, text: string, reply?: object }>} whether it did, and a sentence about that
+ */
+async function order(node, command, timeoutMs = ORDER_TIMEOUT_MS) {
+  const [verb] = command.split(" ");
+  // A read without an answer has simply not happened.
+  const failed = (message, mayHaveRun) => ({ isDone: false, text: failureText(DONE_WORDS[verb], { message, isUnknown: mayHaveRun && verb !== "get" }) });
   try {
-    const response = await request("do", { method: "POST", headers: { "X-Synod": "page" }, body: `${node} ${command}` });
-    if (!response.ok) return { isDone: false, text: (await response.text()).trim() };
+    const options = { method: "POST", headers: { "X-Synod": "page" }, body: `${node} ${command}`, signal: AbortSignal.timeout(timeoutMs) };
+    const response = await request("do", options);
+    if (!response.ok) {
+      // A node refuses a command before it runs it, except with 504. A proxy may have passed the command on.
+      const isRefusal = response.status < 500 || (response.status === 503 && response.headers.has("Synod-User"));
+      return failed(shorten((await response.text()).trim(), 200), !isRefusal);
+    }
+
     const { code, text, reply } = await response.json();
-    return code ? { isDone: false, text: `${code}: ${text}` } : { isDone: true, text: answerOf(reply ?? {}), reply };
-  } catch {
-    return { isDone: false, text: "The node did not answer." };
+    if (!code || code === "not_found") return { isDone: true, text: answerOf(reply ?? {}), reply };
+    if (reply?.outcome !== "unknown") return failed(text || reasonOf(code), false);
+    return failed(reply.token ? `${reasonOf(code)}. To decide it, run: synod settle ${reply.token}` : reasonOf(code), true);
+  } catch (error) {
+    if (error instanceof Refusal) return failed("the node does not accept this user", false);
+    return failed("this page's node does not answer", true);
   }
 }
 
 function answerOf(reply) {
-  if (reply.faults) return reply.faults.length > 0 ? "The fault has begun." : "There are no faults.";
+  if (reply.faults) return "The fault has begun.";
   if (reply.answer === "not_found") return "There is no such key.";
   if (reply.answer === "found") return `The value is ${shorten(reply.value ?? `base64:${reply.value_base64}`, 200)}`;
-  return reply.slot ? `Written in slot ${reply.slot}.` : (reply.outcome ?? "Done.");
+  return reply.slot ? `Written in slot ${reply.slot}.` : "Done.";
 }
 
 function startTour() {
@@ -35,11 +62,41 @@ function startTour() {
   // The detail panel takes space from the guide, which must go on showing the open step.
   new ResizeObserver(revealStep).observe(byId("guide"));
   byId("steps").addEventListener("toggle", revealStep, true);
-  const clear = { commands: () => seen.trace.nodes.filter(({ up }) => up).map(({ id }) => [id, "fault clear"]) };
-  byId("clear").addEventListener("click", () => {
-    for (const output of byId("steps").querySelectorAll("output")) Object.assign(output, { textContent: "", complete: null });
-    carryOut(clear, {}, byId("clear").nextElementSibling);
-  });
+  onPress(byId("clear"), endFaults);
+}
+
+/** Asks every node, and claims only what each has answered. */
+async function endFaults() {
+  const output = byId("clear").nextElementSibling;
+  showResult(output, "…");
+  const ids = seen.trace.nodes.filter(({ status }) => status?.role !== "removed").map(({ id }) => id);
+  const results = await Promise.all(ids.map((id) => order(id, "fault clear", CLEAR_TIMEOUT_MS)));
+
+  const unconfirmed = ids.filter((_, at) => !results[at].isDone);
+  const random = ids.filter((_, at) => results[at].reply?.faults.length > 0);
+  const problems = [
+    unconfirmed.length > 0 && `There may still be a fault on ${nodesText(unconfirmed)}, from which no confirmation has come.`,
+    random.length > 0 && `The random failures of ${nodesText(random)} go on.`,
+  ].filter(Boolean);
+  if (problems.length > 0) {
+    showResult(output, problems.join(" "), "failed", RESULT_SECONDS);
+  } else {
+    for (const other of byId("steps").querySelectorAll("output")) showResult(other, "");
+    showResult(output, "There are no faults.", "done", RESULT_SECONDS);
+  }
+  refresh();
+}
+
+/**
+ * @param {HTMLOutputElement} output
+ * @param {string} text
+ * @param {"" | "done" | "failed"} [className]
+ * @param {number} [seconds] how long it stays, if not until the next result
+ */
+function showResult(output, text, className = "", seconds = 0) {
+  clearTimeout(output.timer);
+  Object.assign(output, { className, textContent: text, complete: null });
+  if (seconds > 0) output.timer = setTimeout(() => say(output, ""), 1_000 * seconds);
 }
 
 function revealStep() {
@@ -52,19 +109,11 @@ function revealStep() {
 function stepOf(step, number) {
   const fields = (step.fields ?? []).map((field) => fieldOf(field, number));
   const output = make("output");
-  // The second click of a double click does not submit the form.
-  const onclick = (event) => void (event.detail > 1 && event.preventDefault());
-  const buttons = step.buttons.map((button, at) =>
-    make("button", { value: at, class: at === 0 ? "primary" : undefined, onclick }, button.name));
-  const onsubmit = async (event) => {
-    event.preventDefault();
-    const pressed = event.submitter ?? buttons[0];
-    if (pressed.ariaDisabled === "true") return;
-
-    pressed.ariaDisabled = "true";
-    await pressButton(step, step.buttons[pressed.value], valuesOf(number), output);
-    pressed.ariaDisabled = null;
-  };
+  const buttons = step.buttons.map((button, at) => {
+    const onclick = (event) => event.target.form.reportValidity() && pressButton(step, button, valuesOf(number), output);
+    return make("button", { class: at === 0 ? "primary" : undefined, onclick }, button.name);
+  });
+  const onsubmit = (event) => event.preventDefault();
   return make("li", {}, make("details", { name: "step", open: number === 0 },
     make("summary", {}, step.title), make("p", {}, step.about), make("form", { onsubmit }, ...fields, ...buttons),
     make("p", { class: "caution", hidden: true }), output, make("ul", { "aria-label": "Watch for" }, ...step.watch.map(watchedLine))));
@@ -80,7 +129,10 @@ async function pressButton(step, button, fields, output) {
   }
 
   const values = { ...fields, leader: leader ?? "leader" };
-  begun.set(step, { afterUs: nowUs(), values });
+  // A new fault ends the events of the earlier steps. A write does not, because it is meant to meet their faults.
+  if (step.isFault) for (const earlier of begun.values()) earlier.untilUs = Math.min(earlier.untilUs, nowUs());
+  begun.set(step, { afterUs: nowUs(), untilUs: Infinity, values, found: [] });
+  byId("clear").nextElementSibling.textContent = "";
   byId("heartbeats").checked = button.name === "Read";
   return carryOut(button, values, output);
 }
@@ -104,16 +156,17 @@ function watchedLine([text]) {
   return make("li", {}, `${text} `, button);
 }
 
-/** What a reader should watch for can be shown as soon as it has happened. */
+/** What a reader should watch for can be shown as soon as it has happened. The record that is found for a line stays. */
 function findWatched(step, item) {
-  const { afterUs = Infinity, values } = begun.get(step) ?? {};
-  const fresh = [...seen.messages, ...seen.notes].filter((record) => (record.at_us ?? timeOfMessage(record)) > afterUs);
+  const { afterUs = Infinity, untilUs, values, found = [] } = begun.get(step) ?? {};
+  const isDuring = (us) => afterUs < us && us <= untilUs;
+  const fresh = [...seen.messages, ...seen.notes].filter((record) => isDuring(record.at_us ?? timeOfMessage(record)));
   const context = { ...values, winner: fresh.find((message) => isFromNewLeader(message, values)), notes: fresh.filter(({ text }) => text) };
   step.watch.forEach(([, isIt], at) => {
-    const found = isIt ? fresh.filter((record) => isIt(record, context)) : [];
-    const button = item.querySelectorAll(".show")[at];
-    button.record = found.find(({ state }) => state !== "unmatched") ?? found[0];
-    button.hidden = !button.record;
+    const matches = fresh.filter((record) => record === found[at] || isIt?.(record, context));
+    const whole = matches.filter(({ state }) => state !== "unmatched");
+    found[at] = whole.includes(found[at]) ? found[at] : (whole[0] ?? matches[0]);
+    Object.assign(item.querySelectorAll(".show")[at], { record: found[at], hidden: !found[at] });
   });
 }
 
@@ -130,37 +183,41 @@ function showTour() {
       const chosen = others.find((id) => id === Number(list.value)) ?? step.fields[0].choose(others);
       list.replaceChildren(...others.map((id) => make("option", { value: id, selected: id === chosen }, id)));
     }
-    const caution = step.caution?.();
+    const lacksVoter = Boolean(step.isFault) && votersOf(trace).length < 2;
+    for (const control of item.querySelector("form").elements) control.disabled = lacksVoter || !trace.allow_faults;
+    const caution = lacksVoter ? "This step needs at least two voters that answer." : step.caution?.();
     item.querySelector(".caution").hidden = !caution;
     say(item.querySelector(".caution"), caution || "");
     findWatched(step, item);
     item.querySelector("output").complete?.();
   });
   byId("no-faults").hidden = trace.allow_faults;
-  for (const control of byId("try").querySelectorAll("button:not(.show), input, select")) control.disabled = !trace.allow_faults;
+  byId("clear").disabled = !trace.allow_faults;
+  seen.pinned = new Set([...begun.values()].flatMap(({ found }) => found));
   followWanted();
 }
 
 /** Sends the commands of a button, and shows what came of them. */
 async function carryOut(button, values, output) {
   const send = (commands) => Promise.all(commands.map(([node, command]) => order(node, command)));
-  clearTimeout(output.timer);
-  Object.assign(output, { className: "", textContent: "…", complete: null });
+  showResult(output, "…");
   showNewest();
   wanted.request = button.follows ? { key: values.key, afterUs: nowUs() } : null;
   let results = await send(button.commands(values));
   if (button.next && results.every((result) => result.isDone)) results = await send(button.next(values));
   const failed = results.find((result) => !result.isDone);
-  Object.assign(output, { className: failed ? "failed" : "done", textContent: (failed ?? results[0])?.text ?? "" });
-  if (!failed && button.outcome) {
+  const [{ text, reply }] = results;
+  if (failed) {
+    showResult(output, failed.text, "failed");
+  } else if (button.outcome) {
     // The trace that explains the reply may take long to arrive, so this result stays.
-    const [{ text, reply }] = results;
+    showResult(output, text, "done");
     output.complete = () => {
       const outcome = button.outcome(reply);
-      if (outcome) Object.assign(output, { textContent: `${text} ${outcome}`, complete: null });
+      if (outcome) showResult(output, `${text} ${outcome}`, "done");
     };
   } else {
-    output.timer = setTimeout(() => say(output, ""), 1_000 * ((!failed && button.seconds) || RESULT_SECONDS));
+    showResult(output, text, "done", button.seconds ?? RESULT_SECONDS);
   }
   refresh();
 }

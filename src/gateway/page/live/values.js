@@ -6,7 +6,7 @@ const ENTRIES_MAX = 5_000;
 const entries = new Map();
 
 function rememberEntries(trace) {
-  for (const entry of trace.entries) entries.set(entry.checksum, entry);
+  for (const entry of trace.entries ?? []) entries.set(entry.checksum, entry);
   for (const checksum of [...entries.keys()].slice(0, Math.max(0, entries.size - ENTRIES_MAX))) entries.delete(checksum);
   // An entry may reach this page's node long after the message, so the texts that are missing are tried again.
   for (const message of seen.messages) if (message.says && !message.isDescribed) describeMessage(message);

@@ -17,9 +17,10 @@ const STEPS = {
 const HINT = "Select a message to see what it means, and why it was safe to send.";
 
 /** Each sentence begins with a capital letter. */
-const sentence = (text) => text.replace(/(^|\. )(\p{Ll})/gu, (_, before, letter) => before + letter.toUpperCase());
+const capitalized = (text) => text.replace(/(^|\. )(\p{Ll})/gu, (_, before, letter) => before + letter.toUpperCase());
 
-const isWrite = (request) => request.steps.some((step) => step.what === "accept sent");
+/** A read has no proposal of its own. Nor has a retry whose first attempt was chosen, or a write that changes nothing. */
+const hasProposal = (request) => request.steps.some((step) => step.what === "accept sent");
 
 /** A name for screen readers, and the title of the details. */
 function nameOf({ kind, message, sync, note, requests }) {
@@ -70,9 +71,9 @@ function fateOf({ state, reason, sent_us: sent, received_us: received }) {
 
 function messageDetail({ message }) {
   const words = scene.words?.[message.kind];
-  const filled = (text) => sentence(text.replace(/\{(from|to|ballot|slot)\}/g, (_, name) =>
+  const filled = (text) => capitalized(text.replace(/\{(from|to|ballot|slot)\}/g, (_, name) =>
     name === "from" || name === "to" ? nodeName(message[name]) : String(message[name] ?? "–")));
-  const request = ABOUT_A_SLOT.has(message.kind) && scene.requests.find((other) => other.steps && other.slot === message.slot && isWrite(other));
+  const request = ABOUT_A_SLOT.has(message.kind) && scene.requests.find((other) => other.steps && other.slot === message.slot && hasProposal(other));
   return [
     `${clock(timeOfMessage(message))}. ${fateOf(message)}`,
     words && make("p", {}, filled(words.means)),
@@ -100,11 +101,18 @@ function requestDetail({ requests, to }) {
   const path = request.forwarded_to ? `, which forwarded it to ${nodeName(request.forwarded_to)}, the leader` : "";
   const asked = `The client asked ${nodeName(request.node)}${path}.`;
   if (!request.steps) return [`${clock(request.at_us)}. ${asked} ${to === null ? "It has no answer yet." : `The answer: ${request.outcome}.`}`];
-  const slot = request.slot === null ? "" : isWrite(request) ? `Slot ${request.slot}. ` : `It saw all slots up to ${request.slot}. `;
+  const end = request.outcome === "done" ? "Done in" : "Ended after";
   const more = others.length > 0 && make("details", {},
     make("summary", {}, `${plural(others.length, "other request")} of the same batch`),
     make("div", { class: "actions" }, ...others.slice(0, 50).map((other) => followButton(other))));
-  return [`${sentence(request.outcome)} in ${duration(request.took_us)}. ${slot}${asked}`, waterfall(request), more];
+  return [`${end} ${duration(request.took_us)}. ${slotText(request)}${asked}`, waterfall(request), more];
+}
+
+/** @type {(request: object) => string} */
+function slotText(request) {
+  if (request.slot === null) return "";
+  if (request.isRead) return `It saw all slots up to ${request.slot}. `;
+  return hasProposal(request) ? `Slot ${request.slot}. ` : `Its answer is that of slot ${request.slot}. `;
 }
 
 /** A row for each step. Its bar begins with the step that it waited for. */
@@ -121,7 +129,7 @@ function waterfall(request) {
     const isLate = step.at_us > answered;
     return make("li", { class: isLate ? "late" : undefined },
       make("span", { class: "when" }, `+${duration(step.at_us - request.at_us)}`),
-      make("span", { class: "what" }, `${sentence(STEPS[step.what]?.(nodeName(step.node)) ?? `${nodeName(step.node)}: ${step.what}`)}${isLate ? " (later)" : ""}`),
+      make("span", { class: "what" }, `${capitalized(STEPS[step.what]?.(nodeName(step.node)) ?? `${nodeName(step.node)}: ${step.what}`)}${isLate ? " (later)" : ""}`),
       make("span", { class: "track" }, bar));
   });
   return make("ol", { class: "waterfall" }, ...rows);

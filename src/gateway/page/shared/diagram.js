@@ -153,7 +153,7 @@ function belongsTo(item, request) {
   if (message) {
     const at = timeOfMessage(message);
     if (at < request.at_us) return false;
-    const isRead = !isWrite(request);
+    const { isRead } = request;
     if (HEARTBEATS.has(message.kind)) return isRead && at <= ends;
     if (/^(FORWARD|READ_POSITION)/.test(message.kind)) {
       return at <= ends && (message.from === request.node || message.to === request.node);

@@ -59,7 +59,7 @@ function tokenOf(message, columns) {
 
 function requestText(requests) {
   const [first] = requests;
-  return [first.op, requests.length > 1 ? `×${requests.length}` : requestName(first).slice(first.op.length + 1)];
+  return [first.attempt > 1 ? `retry ${first.op}` : first.op, requests.length > 1 ? `×${requests.length}` : requestName(first).slice(first.op.length + 1)];
 }
 
 /** A note stands on the side of its lifeline that has more space. */

@@ -5,7 +5,8 @@
 // messages  { from, to, kind, ballot, slot, value, sent_us, received_us, state, reason }. `value` is the text on the arrow.
 //           `state` is "ok", "lost", "flying", or "unmatched" if only one end is known.
 // syncs     { node, from_us, to_us, records }. `to_us` is null while the sync runs.
-// requests  { node, op, key, value, at_us, took_us, outcome, slot, steps }. `took_us` is null without an answer.
+// requests  { node, op, key, value, at_us, took_us, outcome, slot, steps, isRead, attempt }. `took_us` is null without an
+//           answer. `attempt` counts the retries of one request, from 1.
 // notes     { node, at_us, text, tone }
 // gaps      { from_us, to_us }: times of which records are missing. Before `heartbeatsFromUs`, heartbeats are missing too.
 // untilUs   the present. `startUnixMs`: the time of day at time 0.

@@ -113,12 +113,16 @@ impl Requests {
         let Some((mut key, keys)) = keys_of(op) else { return };
         let hash = hash(&self.hasher, id);
         let mut name = op.name();
-        // The libraries send concurrent gets as one transaction. Its first key need not be the one that is read most,
-        // so the hash picks one of its keys at random.
-        if let Some(txn) = op.read_only_txn() {
-            name = "query";
-            if !txn.then.is_empty() {
-                key = txn.then[hash as usize % txn.then.len()].key();
+        if let Some(Op::Txn(txn)) = op.write() {
+            if op.read_only_txn().is_some() {
+                // The libraries send concurrent gets as one transaction. Its first key need not be the one that is read
+                // most, so the hash picks one of its keys at random.
+                name = "query";
+                if !txn.then.is_empty() {
+                    key = txn.then[hash as usize % txn.then.len()].key();
+                }
+            } else if let Some((command, _)) = report::single_write(txn) {
+                name = command;
             }
         }
 

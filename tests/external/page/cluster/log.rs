@@ -1,9 +1,11 @@
 //! The log and the cards claim only what the nodes know.
 
-use super::{FIELDS, follow, wait_for_role, watch};
-use crate::page::ask;
+use super::{FIELDS, FOLLOWED, follow, wait_for_role, watch};
 use crate::page::browser::Browser;
-use crate::support::{TestCluster, connect, start_cluster};
+use crate::page::{ask, open};
+use crate::support::run::Run;
+use crate::support::secured::Secured;
+use crate::support::{TestCluster, connect, directory, start_cluster};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::net::TcpStream;
@@ -178,4 +180,73 @@ fn later_steps_are_readable() {
         let ratio = browser.eval(contrast);
         assert!(ratio.as_f64() >= Some(4.5), "{scheme}: {ratio}");
     }
+}
+
+/// An expression for what the detail panel says of each slot of node 1 that has writes.
+fn all_writes() -> String {
+    format!(
+        "[...document.querySelectorAll('#slots [aria-label$=\"node 1: applied\"]')]
+            .map((cell) => (cell.click(), {FIELDS}.writes)).filter(Boolean)"
+    )
+}
+
+#[test]
+fn writes_are_named_as_their_commands() {
+    let mut cluster = start_cluster(1, &["--allow-faults"]);
+    for line in ["put color blue --ttl 1h", "incr visits", "del --prefix col --yes"] {
+        ask(&mut cluster, line);
+    }
+    let mut browser = watch(&cluster, 1);
+    browser.wait_for(&format!("{}.join().includes('color=blue,incr visits,del prefix col')", all_writes()));
+    browser.wait_for(&format!("{FOLLOWED}.join().includes('incr visits,put color')"));
+}
+
+#[test]
+fn parts_of_a_large_write_are_one_write() {
+    let mut cluster = start_cluster(1, &["--allow-faults"]);
+    ask(&mut cluster, "put color blue");
+    cluster.synod(["put", "large", "-"]).run_with("x".repeat(3_500_000)).ok();
+    let mut browser = watch(&cluster, 1);
+
+    browser.wait_for(&format!("/color=blue,part 1 of 4 .*,part 4 of 4 of a large write/.test({})", all_writes()));
+}
+
+#[test]
+fn monitor_is_told_that_writes_are_hidden() {
+    let secured = Secured::start(1, &["pager monitor"], &[]);
+    secured.cluster.synod(["put", "color", "blue"]).run().ok();
+    let mut browser = Browser::start(&[]);
+    open(&mut browser, &secured.cluster, 1);
+    browser.type_into("secret", secured.secret("pager"));
+    browser.eval("document.querySelector('#door button').click()");
+
+    let writes = browser.wait_for(&format!("{}.at(-1)", all_writes()));
+    assert_eq!(writes, "hidden from this user, who may not read all keys");
+}
+
+#[test]
+fn large_text_keeps_times_apart_from_their_steps() {
+    let mut cluster = start_cluster(1, &[]);
+    ask(&mut cluster, "put color blue");
+    let mut browser = Browser::start_in(directory(), &[], &["--blink-settings=minimumFontSize=24"]);
+    open(&mut browser, &cluster, 1);
+    follow(&mut browser, "put color");
+
+    let overflowing = "[...document.querySelectorAll('.when')].filter((it) => it.scrollWidth > it.clientWidth).length";
+    assert_eq!(browser.eval(overflowing), 0);
+}
+
+#[test]
+fn finger_selects_a_slot() {
+    let cluster = start_cluster(3, &[]);
+    let mut browser = Browser::start(&[]);
+    browser.become_phone();
+    open(&mut browser, &cluster, 1);
+    let cell = "document.querySelector('[aria-label=\"slot 2, node 2: applied\"]')";
+    browser.tap(cell);
+    assert_eq!(browser.eval("document.querySelector('#detail h2').textContent"), "Slot 2");
+
+    // The minimum size of a target in WCAG 2.2.
+    let size = browser.eval(&format!("Math.min({cell}.offsetWidth, {cell}.offsetHeight)"));
+    assert!(size.as_u64() >= Some(24), "{size} pixels");
 }

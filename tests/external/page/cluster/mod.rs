@@ -1,5 +1,6 @@
 //! The cluster view.
 
+mod links;
 mod log;
 mod members;
 mod record;

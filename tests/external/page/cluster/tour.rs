@@ -1,8 +1,9 @@
 //! The experiments under *Try it*.
 
-use super::{FIELDS, FOLLOWED, alter_traces, wait_for_role, watch};
+use super::{FIELDS, FOLLOWED, alter_traces, follow, wait_for_role, watch};
 use crate::page::browser::Browser;
 use crate::page::{ask, press};
+use crate::support::run::Run;
 use crate::support::start_cluster;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -136,4 +137,119 @@ fn double_click_writes_once() {
     let found = ask(&mut cluster, "json get color");
     let found: Value = serde_json::from_str(found.lines().next().expect("a line")).expect("JSON");
     assert_eq!([&found["value"], &found["version"]], [&json!("green"), &found["created"]]);
+}
+
+#[test]
+fn rescued_write_is_one_request_with_a_marked_retry() {
+    let mut cluster = start_cluster(3, &FLAGS);
+    let leader = cluster.wait_for_leader();
+    let mut browser = watch(&cluster, leader % 3 + 1);
+    press(&mut browser, 5);
+    browser.wait_for(&format!("{OUTPUT}.includes(' rescued it: ')"));
+
+    // What the detail panel says of each slot that holds the write.
+    let copies = format!(
+        "[...document.querySelectorAll('#slots [aria-label$=\"node {leader}: applied\"]')]
+            .map((cell) => (cell.click(), {FIELDS}.writes)).filter((writes) => writes?.includes('green'))"
+    );
+    browser.wait_for(&format!("{copies}.length === 2"));
+    assert_eq!(browser.eval(&copies), json!(["color=green", "retry of color=green"]));
+
+    follow(&mut browser, "put color");
+    assert_eq!(browser.eval(&format!("{FOLLOWED}.filter((name) => name === 'put color').length")), 1);
+    let detail = "document.getElementById('detail').textContent";
+    browser.wait_for(&format!(
+        "/Done in .*This is attempt .* has run once/.test({detail}) && !{detail}.includes('It saw')"
+    ));
+    browser.eval("document.querySelector('#detail .actions button').click()");
+    browser.wait_for(&format!("{detail}.includes('It is unknown whether this attempt has run: the leader was lost')"));
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn absent_key_is_an_answer() {
+    let cluster = start_cluster(1, &["--allow-faults"]);
+    let mut browser = watch(&cluster, 1);
+    press_second(&mut browser, 1);
+    assert_eq!(result(&mut browser), "There is no such key.");
+}
+
+#[test]
+fn failure_says_whether_the_write_happened() {
+    let mut cluster = start_cluster(3, &["--allow-faults", "--request-timeout", "1s"]);
+    let leader = cluster.wait_for_leader();
+    let mut browser = watch(&cluster, leader);
+
+    // The leader proposes the write, and never hears the votes.
+    cluster.ask(leader, "fault lose-votes 10m").expect("it runs");
+    press(&mut browser, 1);
+    let text = result(&mut browser);
+    assert!(text.starts_with("It is unknown whether this was written: "), "{text}");
+    let (_, token) = text.trim_end_matches('.').split_once("synod settle ").unwrap_or_else(|| panic!("{text}"));
+
+    cluster.wait_for_status(leader, |status| status["role"] != "leader");
+    press(&mut browser, 1);
+    let refusal = result(&mut browser);
+    assert!(refusal.starts_with("Not written: ") && !refusal.contains('_'), "{refusal}");
+    press_second(&mut browser, 1);
+    assert!(result(&mut browser).starts_with("Not read: "));
+
+    cluster.ask(leader, "fault clear").expect("it runs");
+    cluster.synod(["settle", token]).run().ok();
+
+    cluster.nodes.kill_node(leader);
+    press(&mut browser, 1);
+    assert_eq!(result(&mut browser), "It is unknown whether this was written: this page's node does not answer.");
+}
+
+#[test]
+fn end_of_all_faults_names_a_stopped_node() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let leader = cluster.wait_for_leader();
+    let stopped = leader % 3 + 1;
+    let mut browser = watch(&cluster, leader);
+    let end_faults = |browser: &mut Browser| {
+        browser.eval("document.getElementById('clear').click()");
+        browser.wait_for("((text) => text !== '…' && text)(document.querySelector('.end output').textContent)")
+    };
+    assert_eq!(end_faults(&mut browser), "There are no faults.");
+
+    cluster.ask(stopped, "fault pause 1m").expect("it runs");
+    wait_for_role(&mut browser, stopped, "no answer");
+    let text = end_faults(&mut browser).to_string();
+    assert!(text.contains(&format!("There may still be a fault on node {stopped},")), "{text}");
+}
+
+#[test]
+fn earlier_step_keeps_its_own_events() {
+    let mut cluster = start_cluster(3, &FLAGS);
+    let leader = cluster.wait_for_leader();
+    let mut browser = watch(&cluster, leader % 3 + 1);
+    press(&mut browser, 4);
+    let shown = [0, 1, 2].map(|line| show(&mut browser, line));
+
+    // A duel sends so many messages that the page drops its oldest records. These notes make sure of that.
+    press(&mut browser, 6);
+    show(&mut browser, 0);
+    browser.eval("document.getElementById('newest').click(); window.floods = 0");
+    alter_traces(
+        &mut browser,
+        "window.floods += 1;
+        const note = (_, at) => ({ node: trace.viewpoint, at_us: trace.now_us - at, text: `${floods} ${at}` });
+        if (floods <= 2) trace.notes.push(...Array.from({ length: 5100 }, note));",
+    );
+    browser.wait_for("floods > 4");
+
+    browser.eval("document.querySelector('#steps > li:nth-child(4) details').open = true");
+    assert_eq!([0, 1, 2].map(|line| show(&mut browser, line)), shown);
+}
+
+#[test]
+fn single_node_offers_no_fault() {
+    let cluster = start_cluster(1, &["--allow-faults"]);
+    let mut browser = watch(&cluster, 1);
+    let enabled = "[...document.querySelectorAll('#steps form button:enabled')].map((button) => button.textContent)";
+    assert_eq!(browser.eval(enabled), json!(["Write", "Read"]));
+    let reasons = "[...document.querySelectorAll('.caution:not([hidden])')].map((it) => it.textContent)";
+    assert_eq!(browser.eval(reasons), json!(vec!["This step needs at least two voters that answer."; 5]));
 }
