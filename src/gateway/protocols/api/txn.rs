@@ -9,8 +9,10 @@ use super::ticket::Ticket;
 use bytes::Bytes;
 use serde::Deserialize;
 use synod_command::AnswerKind;
-use synod_proto::kv::{Action, ActionAnswer, Answer, Comparison, Condition, Done, KeyWrites, Op, Test, Ttl, Txn};
-use synod_proto::wire::RequestOp;
+use synod_proto::kv::{
+    Action, ActionAnswer, ActionError, Answer, Comparison, Condition, Done, KeyWrites, Op, Test, Ttl, Txn,
+};
+use synod_proto::wire::{Code, RequestOp};
 
 /// When a written key expires.
 #[derive(Clone, Debug)]
@@ -227,13 +229,12 @@ impl Call for RunTxn {
         let can_fail = txn.actions().any(Action::can_fail);
         self.writes = can_fail.then(|| KeyWrites::of(&txn));
 
-        if let Some(Idempotency::Ticket(write)) = facts.name {
-            self.ticket = Some(Ticket::after(write, &facts.cluster));
-            return Ok(CallStep::Ask(RequestOp::Write(cheapest_op(txn))));
-        }
-        // A repeat under a plain key may reach a node of 0.6.0, which expects the cached answer of a transaction.
-        self.ticket = facts.name.map(|_| Ticket::first(facts.context.shared.random_id(), &facts.cluster));
-        Ok(CallStep::txn(txn))
+        self.ticket = Ticket::next(facts);
+        Ok(match facts.name {
+            // A repeat under a plain key may reach a node of 0.6.0, which expects the cached answer of a transaction.
+            None | Some(Idempotency::Key { .. }) => CallStep::txn(txn),
+            Some(_) => CallStep::Ask(RequestOp::Write(cheapest_op(txn))),
+        })
     }
 
     fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
@@ -245,6 +246,11 @@ impl Call for RunTxn {
         };
 
         let response = match self.writes.as_ref().and_then(|writes| writes.first_failed(held, answers)) {
+            // The local client notices this too, but not in the answer to a settle.
+            Some(_) if answers.len() > 1 && !answers.contains(&ActionAnswer::Failed(ActionError::RolledBack)) => {
+                let advice = "a write has failed, and the cluster has not undone the others: run synod finish-upgrade";
+                return Err(ApiError::unknown(Code::NotSupported, advice));
+            }
             Some(failed) => ApiError::of_failed_write(failed).at(done.revision).into(),
             None => Response::json(|object| {
                 object.value("held", &held);
@@ -288,7 +294,7 @@ fn write_answer(object: &mut Object<'_>, answer: &ActionAnswer) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_proto::kv::{ActionError, Versioned};
+    use synod_proto::kv::Versioned;
 
     #[test]
     fn answers_match_cli_json() {
