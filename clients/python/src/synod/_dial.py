@@ -55,6 +55,7 @@ class Link:
         self.tls: Tls | None = None
         self.cluster = ""
         self.log_time = 0
+        self.leads = False
         self._until = until
 
     def __del__(self) -> None:
@@ -119,11 +120,11 @@ def secure(link: Link, node: Node, credentials: Credentials) -> None:
     link.tls.shake_hands(link)
 
     # A node's certificate need not list the host of its main port, but no user may pose as a node.
-    if credentials.node_name:
+    if credentials.checks_identity:
         names = (link.tls.session.getpeercert() or {}).get("subjectAltName", ())
         uris = [str(name[1]) for name in names if name[0] == "URI"]
-        if len(uris) != 1 or not re.fullmatch(credentials.node_name, uris[0]):
-            raise ssl.SSLCertVerificationError(0, f"its certificate is for {uris}, not for a node of this cluster")
+        if len(uris) != 1 or not re.fullmatch(r"synod://[^/]+/node/\d+", uris[0]):
+            raise ssl.SSLCertVerificationError(0, f"its certificate is for {uris}, and not for a node")
 
 
 def upgrade(link: Link, node: Node, headers: str) -> Link | SynodError:
@@ -135,6 +136,7 @@ def upgrade(link: Link, node: Node, headers: str) -> Link | SynodError:
     if status == 101:
         link.cluster = fields.get("synod-cluster", "")
         link.log_time = int(fields.get("synod-log-time", 0))
+        link.leads = fields.get("synod-leader") == "true"
         link.socket.setblocking(False)
         return link
 

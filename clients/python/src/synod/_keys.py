@@ -4,22 +4,19 @@ import math
 from collections.abc import Iterable
 
 from . import _data as data
+from ._base import BaseClient
 from ._codec import DELETE, GET, POST, PUT, encode_json, item_of, page_of
 from ._data import Answer, Entry, Holder, If, Json, Op, TxnResult, escape, to_bytes
-from ._errors import NotDoneError, UnknownOutcomeError
+from ._errors import NotDoneError
 from ._transport import Request, Transport
 
 KEYS = b"/v1/keys/"
 # The first page of a list is short, because many loops end early.
 FIRST_PAGE_KEYS = 1000
 PAGE_KEYS = 10_000
-KEY_WRITES = ("put", "delete", "expire", "incr", "append")
 
 
-class Keys:
-    def __init__(self, transport: Transport) -> None:
-        self._transport = transport
-
+class Keys(BaseClient):
     async def get(self, key: str | bytes, *, at: int | None = None, stale: bool = False) -> Entry | None:
         """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
 
@@ -59,15 +56,15 @@ class Keys:
 
     async def expire(self, key: str | bytes, ttl: float) -> bool:
         """Gives a key a TTL instead of its old TTL or lease, and returns whether the key exists."""
-        return (await self._answer(Op.expire(key, ttl))).found
+        return (await act(self._transport, Op.expire(key, ttl))).found
 
     async def persist(self, key: str | bytes) -> bool:
         """Removes a key's TTL or lease, and returns whether the key exists."""
-        return (await self._answer(Op.persist(key))).found
+        return (await act(self._transport, Op.persist(key))).found
 
     async def incr(self, key: str | bytes, by: int = 1) -> int:
         """Adds to the whole number in a key, and returns the sum. An absent key counts as 0."""
-        return (await self._answer(Op.incr(key, by))).number
+        return (await act(self._transport, Op.incr(key, by))).number
 
     async def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
         """Atomically runs `then` if all conditions hold, and else `otherwise`.
@@ -75,7 +72,7 @@ class Keys:
         If an action fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
         """
         body = {"if": [it.json for it in when], "then": [it.json for it in then], "else": [it.json for it in otherwise]}
-        reply = await self._transact(body)
+        reply = await transact(self._transport, body)
         return TxnResult(reply["held"], [data.answer_of(answer) for answer in reply["answers"]], reply["revision"])
 
     async def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:
@@ -95,23 +92,13 @@ class Keys:
         found = await find(self._transport, "lock/" + name)
         return Holder(found[0].value.rsplit(",id=", 1)[0], found[1]) if found else None
 
-    async def _transact(self, body: Json) -> Json:
-        request = Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True)
-        reply = (await self._transport.send(request)).json()
-        raise_failed_write(body, reply)
-        return reply
 
-    async def _answer(self, op: Op) -> Answer:
-        return data.answer_of((await self._transact({"then": [op.json]}))["answers"][0])
+async def transact(transport: Transport, body: Json) -> Json:
+    return (await transport.send(Request(POST, b"/v1/txn", body=encode_json(body).encode(), once=True))).json()
 
 
-def raise_failed_write(body: Json, reply: Json) -> None:
-    # A cluster of protocol version 8 reports a lone failed write with status 200. Anything else promises no rollback.
-    branch = "then" if reply["held"] else "else"
-    for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
-        if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
-            kind = NotDoneError if len(reply["answers"]) == 1 else UnknownOutcomeError
-            raise kind(answer["error"], f"{branch}[{index}] ({action['op']}) failed")
+async def act(transport: Transport, op: Op) -> Answer:
+    return data.answer_of((await transact(transport, {"then": [op.json]}))["answers"][0])
 
 
 def path_of_put(ttl: float | None, lease: str | None, version: str | None) -> bytes:
@@ -140,17 +127,13 @@ async def answer_unless(transport: Transport, request: Request, code: str) -> by
 
 
 async def find(
-    transport: Transport,
-    key: str | bytes,
-    at: int | None = None,
-    is_stale: bool = False,
-    replaces: Request | None = None,
+    transport: Transport, key: str | bytes, at: int | None = None, is_stale: bool = False
 ) -> tuple[Entry, int] | None:
     """A key's entry, and the revision at which the key was created."""
     if not key:
         raise NotDoneError("bad_request", "a key must not be empty")
     path = KEYS if at is None and not is_stale else KEYS + b"?" + "&".join(read_options(at, is_stale)).encode()
-    request = Request(GET, path, to_bytes(key), replaces=replaces)
+    request = Request(GET, path, to_bytes(key))
     body = await answer_unless(transport, request, "not_found")
     return None if body is None else item_of(request.subject, body)
 
@@ -173,7 +156,7 @@ class Listing:
         self._transport = transport
         self._path = path_of_prefix(prefix, *read_options(at, is_stale), *(["keys_only"] if keys_only else []))
         self._keys_only = keys_only
-        self._pins_revision = at is None and not is_stale  # a stale read cannot name a revision
+        self._pins_revision = at is None
         self._left = math.inf if limit is None else data.whole_number("limit", limit, 1)
         self._start: bytes | None = b""  # None: the last page was read
 
@@ -186,8 +169,7 @@ class Listing:
                 path += "&start=" + escape(self._start) + (f"&at={self.revision}" if self._pins_revision else "")
 
             reply = await self._transport.send(Request(GET, path.encode()))
-            entries, revision, following = page_of(reply.body, self._keys_only)
-            self.revision = self.revision if self._start else revision
+            entries, self.revision, following = page_of(reply.body, self._keys_only)
             self._start = following or None
             self._left -= len(entries)
         return entries
