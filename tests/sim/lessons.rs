@@ -74,7 +74,6 @@ fn harmless_moves_off_the_plan_get_no_verdict() {
     for (name, steps, moves) in [
         ("backoff", 1, "settle; timeout n3; settle; timeout n1; settle; timeout n3; settle; timeout n1; settle"),
         ("pre-vote", 1, "heal n3; cut n1; timeout n2; settle; heal n1; timeout n2; settle"),
-        ("more-than-majority", 0, "crash n3; elect n1; crash n2; run 1s"),
         ("recover-before-reads", 2, "put n1 x=old; settle; get n1 x; settle"),
         ("permit-by-present-file", 1, "put n1 password=new"),
         ("match-data-to-cluster", 1, "get n3 k0; settle"),
@@ -85,10 +84,19 @@ fn harmless_moves_off_the_plan_get_no_verdict() {
 }
 
 #[test]
+fn a_leader_without_a_majority_may_step_down() {
+    let text = "> cluster 3 led by n1; never needless-resignation\n> crash n2; crash n3; run 2s\n";
+    let run = Script::parse(text.as_bytes()).and_then(|script| script.play()).expect("it plays");
+    assert_eq!(run.conflict(), None);
+}
+
+#[test]
 fn a_failure_off_the_plan_gets_its_verdict() {
     for (name, steps, moves, verdict) in [
         ("confirm-reads", 3, "put n2 pet=cat; settle; get n1 pet", "Node 1 returns no value"),
         ("ask-for-position", 0, "put n1 y=1; run 50ms; put n1 y=2; settle; get n3 y", "Node 3 returns the old value"),
+        // A new leader counts every node as heard, which is one too many for the broken rule.
+        ("more-than-majority", 0, "crash n3; elect n1; run 1s", "The leader steps down"),
         ("pre-vote", 0, "timeout n2; settle", "Node 2 deposes node 1"),
         ("permit-by-present-file", 3, "put n1 password=abc", "The user sees password=abc"),
         ("apply-without-holes", 4, "run 100ms", "Nodes 1 and 2 have applied"),

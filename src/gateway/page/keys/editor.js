@@ -15,6 +15,7 @@ const editor = { key: null, isNew: false, entry: undefined, conflict: null, load
  * @property {string | null} base the string in that version
  * @property {boolean} hadTtl whether the key had a TTL or a lease when it was last seen
  * @property {boolean} [isRefused] whether its save was refused as broken JSON
+ * @property {boolean} [wasSent] whether the user has tried to save it
  */
 
 /**
@@ -79,7 +80,7 @@ const hasConflict = () => drafts.has(editor.key) && editor.entry !== undefined &
 /** A key that has got the value of its draft has no conflict. That happens after a save whose answer was lost. */
 function dropStoredDraft() {
   const { key, entry } = editor;
-  if (!hasConflict() || busyKeys.has(key) || entry?.value !== validBytesIn(drafts.get(key).writing)) return;
+  if (!hasConflict() || !drafts.get(key).wasSent || busyKeys.has(key) || entry?.value !== validBytesIn(drafts.get(key).writing)) return;
   drafts.delete(key);
   report("outcome", storedText(entry), "done");
   showValue();
@@ -211,6 +212,7 @@ function save({ mayBreakJson = false } = {}) {
 
     const change = { op: "put", subject: key, seen: entry, showsConflict, hasLease: lease !== "", verb: "Save", what: "this value" };
     const action = { op: "put", value_base64: btoa(bytes), ...(lease === "" ? { keep_ttl: true } : { lease_base64: btoa(lease) }) };
+    if (drafts.has(selected)) drafts.get(selected).wasSent = true;
     const text = await changeKey(change, () => action).then(({ revision }) => `Saved as version ${revision}.`, (error) => {
       if (!(error instanceof Outdated)) throw error;
       if (error.entry?.value === bytes && (!isNew || (error.entry.lease ?? "") === lease)) return storedText(error.entry);
@@ -261,8 +263,9 @@ const deleteKey = () =>
   });
 
 function startEditor() {
-  for (const id of ["save", "overwrite"]) onPress(byId(id), () => save());
-  onPress(byId("save-anyway"), () => save({ mayBreakJson: true }));
+  // `whileBusy` guards these actions key by key, so their buttons do not wait.
+  for (const id of ["save", "overwrite"]) onPress(byId(id), () => void save());
+  onPress(byId("save-anyway"), () => void save({ mayBreakJson: true }));
   byId("value").addEventListener("keydown", (event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && byId("save").click());
   for (const id of ["key-input", "lease-input"]) onEnter(id, () => byId("value").focus());
 
@@ -270,7 +273,7 @@ function startEditor() {
   onEnter("ttl", () => byId("expire").click());
   onPress(byId("persist"), () => changeTtl(null));
   onPress(byId("increment"), increment);
-  onPress(byId("delete"), () => whileBusy(deleteKey));
+  onPress(byId("delete"), () => void whileBusy(deleteKey));
 
   onPress(byId("discard"), () => {
     drafts.delete(editor.key);

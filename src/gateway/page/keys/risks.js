@@ -108,8 +108,8 @@ async function conflictOf(change, seen) {
 
   const entry = await getKey(change.subject);
   if (change.showsConflict) throw new Outdated(entry);
-  // The key has also outrun the last question.
-  if (seen !== change.seen) return { seen, entry, isBusy: true };
+  // The key has also outrun the last question. That is not enough to replace a value unseen.
+  if (seen !== change.seen && !mayCreate(change.op)) return { seen, entry, isBusy: true };
   await rest(BUSY_MS, browser.visit.signal);
   return { seen, entry, isBusy: await hasChanged(entry) };
 }

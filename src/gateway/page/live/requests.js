@@ -71,9 +71,9 @@ function explainAttempt(record) {
 
   const failure = isInDoubt(record) ? "It is unknown whether this attempt has run" : "This attempt has not run";
   const sentences = [
-    attempt > 1 && `This is attempt ${attempt} of one request.`,
+    attempt > 1 && `This is attempt ${attempt} at this request on one connection.`,
     !isDone && `${failure}: ${reasonOf(outcome)}.`,
-    mayHaveRun && (isDone ? "An earlier attempt may have reached the log, too, but the write has run once." : "An earlier one may have run."),
+    mayHaveRun && (isDone ? "An earlier one may have reached the log, too. Unless a program has sent the write anew, it has run once." : "An earlier one may have run."),
     next && "It was sent again.",
   ];
   record.why = sentences.filter(Boolean).join(" ");

@@ -15,9 +15,11 @@ const QUEUED_MAX = 16;
  * attempt   the learner's own { commands, at } in a challenge, while its solution is shown
  * run       the server's scene after `at` commands
  * queue     presses of Step and Back that wait for the change under way
+ * refusedTicket  the number of the last change that could not be played
  */
 const course = {
   scenario: null, commands: [], at: 0, isGuided: false, attempt: null, run: null, timer: null, ticket: 0, queue: [], onChange: () => {},
+  refusedTicket: null,
 };
 
 /** The latest requests for scenes, by their scripts. */
@@ -25,12 +27,15 @@ const scenes = new Map();
 
 const isBusy = () => byId("main").ariaBusy === "true";
 
+/** The steps cannot be played, so it is of no use to ask again. */
+class Refusal extends Error {}
+
 async function post(path, body) {
   const options = { method: "POST", headers: { "X-Synod": "page" }, body, cache: "no-store", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
   const response = await fetch(path, options).catch(() => {
     throw new Error("The playground does not answer. Start it again with `synod playground`; your run is kept in this tab.");
   });
-  if (!response.ok) throw new Error((await response.text()).trim());
+  if (!response.ok) throw new Refusal((await response.text()).trim());
   return response.json();
 }
 
@@ -56,7 +61,7 @@ function scriptOf({ scenario, commands, at, isGuided }) {
 
 function sceneOf(state) {
   if (state.scenario.scenes) {
-    if (stepsOnPlan(state.scenario, state.commands) < state.at) throw new Error("These steps are not recorded.");
+    if (stepsOnPlan(state.scenario, state.commands) < state.at) throw new Refusal("These steps are not recorded.");
     return state.scenario.scenes[state.at];
   }
   const script = scriptOf(state);
@@ -93,6 +98,7 @@ async function change(changes, explain = (text) => text) {
   } catch (error) {
     if (ticket !== course.ticket) return false;
     problem = explain(error.message);
+    if (error instanceof Refusal) course.refusedTicket = ticket;
     halt();
   }
   course.onChange(problem);

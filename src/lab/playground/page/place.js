@@ -76,7 +76,7 @@ async function resume(scenario, { commands, at, isGuided, attempt, showsAll, wri
   controls.showsAll = showsAll;
   byId("write").value = write;
   const ticket = course.ticket + 1;
-  if ((await enter({ scenario, commands, at, isGuided, attempt })) || course.ticket !== ticket) return;
+  if ((await enter({ scenario, commands, at, isGuided, attempt })) || course.refusedTicket !== ticket) return;
 
   // Another version of the playground may not be able to play these steps.
   await begin(scenario);
