@@ -74,7 +74,8 @@ fn refusal(bench: &mut Bench, id: u64) -> (Code, String) {
 }
 
 const ADMITTED: [&str; 4] = ["admitted"; 4];
-const TRANSIENT: [&str; 4] = ["no_quorum", "-LOADING", "no_quorum", "503"];
+/// The machine of a bench has no cluster, so it names that as the cause.
+const TRANSIENT: [&str; 4] = ["not_founded", "-LOADING", "not_founded", "503"];
 const STRANGER: [&str; 4] = ["forbidden", "-NOAUTH", "forbidden", "401"];
 
 #[test]
