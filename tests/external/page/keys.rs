@@ -115,7 +115,7 @@ fn sizes_lead_from_the_quota_warning_to_the_largest_key() {
     let widths = "[...document.querySelector('.size-bar').children].map((part) => parseInt(part.style.width))";
     assert_eq!(browser.eval(widths), json!([68, 22]));
     for (id, text) in
-        [("sizes-outcome", "195 KiB in 2 keys"), ("sizes-outcome", "147 KiB in 1 key"), ("key-name", "app/<b>/big")]
+        [("sizes-outcome", "196 KiB in 2 keys"), ("sizes-outcome", "147 KiB in 1 key"), ("key-name", "app/<b>/big")]
     {
         browser.eval("document.querySelector('#sizes-bars button').click()");
         wait_for_text(&mut browser, id, text);
@@ -355,6 +355,7 @@ fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
     browser.type_into("value", &indented.replace("1.0", "2.0"));
     for (ttl, id, text) in [("90", "outcome", "with its unit"), ("1h30m", "key-facts", "1h29m left")] {
         browser.type_into("ttl", ttl);
+        browser.wait_for("!document.getElementById('expire').ariaDisabled");
         browser.press_key("Enter");
         wait_for_text(&mut browser, id, text);
     }

@@ -201,6 +201,8 @@ impl Browser {
 
     /// Touches the center of an element, and waits for the click that this causes.
     pub(super) fn tap(&mut self, element: &str) {
+        // An earlier tap would make this one the second half of a double tap, which the pages drop.
+        self.wait_for("!(performance.now() < window.tappedAt + 400)");
         let point = self.center_of(element);
 
         self.eval(
@@ -210,6 +212,7 @@ impl Browser {
         self.call("Input.dispatchTouchEvent", json!({ "type": "touchStart", "touchPoints": [point] }));
         self.call("Input.dispatchTouchEvent", json!({ "type": "touchEnd", "touchPoints": [] }));
         self.wait_for("!window.isTapping");
+        self.eval("window.tappedAt = performance.now()");
     }
 
     /// Sets the size of the window's content. A narrow one is that of a phone.
@@ -244,7 +247,7 @@ impl Browser {
     /// Replaces the text of the field with this id, as typing does.
     pub(super) fn type_into(&mut self, id: &str, text: &str) {
         let field = format!("document.getElementById({id:?})");
-        self.wait_for(&format!("{field}.checkVisibility() && !{field}.readOnly"));
+        self.wait_for(&format!("{field}.checkVisibility() && !{field}.readOnly && !{field}.disabled"));
         self.eval(&format!("{field}.focus(); {field}.select()"));
         if self.protocol == Protocol::Bidi {
             return self.type_by_bidi(text);
