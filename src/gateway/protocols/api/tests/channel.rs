@@ -7,7 +7,7 @@ use crate::protocols::api::testing::{answers, call, open_channel};
 use crate::testing::Bench;
 use std::collections::BTreeSet;
 use synod_paxos::LogTime;
-use synod_proto::kv::{Answer, Op, Page};
+use synod_proto::kv::{Answer, Op};
 use synod_proto::wire::channel::{Call, WriteName, encode_cancel};
 use synod_proto::wire::{Code, Outcome, RequestOp};
 
@@ -87,7 +87,7 @@ fn only_a_few_watches_read_their_initial_keys_at_once() {
     assert_eq!(reads.len(), CHANNEL_SCANS_MAX);
     assert_eq!(statuses(&mut bench, id), [200; 3], "those that wait are confirmed");
 
-    bench.reply(reads[0].0, done(Answer::Page(Box::new(Page::default()))));
+    bench.reply(reads[0].0, done(Answer::Page(Box::default())));
     assert!(matches!(bench.requests()[..], [(_, RequestOp::Watch { .. }), (_, RequestOp::Query(_))]));
     assert_eq!(statuses(&mut bench, id), [200]);
 
@@ -129,7 +129,7 @@ fn watch_may_wait_long_for_its_first_reply() {
     let (mut bench, id) = channel();
     bench.send(id, &call("GET", "/v1/watch?key=k&after=1", "", "").encode(1));
     let [(read, _)] = bench.requests().try_into().expect("one request");
-    bench.reply(read, done(Answer::Page(Box::new(Page::default()))));
+    bench.reply(read, done(Answer::Page(Box::default())));
     bench.pass(API_IDLE_TIMEOUT);
     assert!(statuses(&mut bench, id).is_empty() && bench.is_open(id));
 }
