@@ -105,7 +105,8 @@ fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
     let wrong = |id: u16| decoys[usize::from(id) - 1].1;
     let launch = |operator: &mut Operator, id: u16| {
         let advertise = format!("--advertise={}", wrong(id));
-        let flags = support::SMALL.iter().map(|flag| (*flag).into()).chain([advertise]);
+        // The debug port would follow from the decoy's port, and another program may have it.
+        let flags = support::SMALL.iter().map(|flag| (*flag).into()).chain([advertise, "--debug-listen=off".into()]);
         operator.cluster.set_flags(flags.collect());
         operator.launch(&[id], &[1]);
     };
