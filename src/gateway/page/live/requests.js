@@ -73,7 +73,7 @@ function explainAttempt(record) {
   const sentences = [
     attempt > 1 && `This is attempt ${attempt} at this request on one connection.`,
     !isDone && `${failure}: ${reasonOf(outcome)}.`,
-    mayHaveRun && (isDone ? "An earlier one may have reached the log, too. Unless a program has sent the write anew, it has run once." : "An earlier one may have run."),
+    mayHaveRun && (isDone ? "An earlier one may have reached the log, too. Unless a program has sent a new write, it has run once." : "An earlier one may have run."),
     next && "It was sent again.",
   ];
   record.why = sentences.filter(Boolean).join(" ");

@@ -103,19 +103,23 @@ fn claim_id(lease: &[u8]) -> u64 {
     hash(&[lease]) as u64
 }
 
-/// Whether this node's state shows a seat that a request has taken with this lease.
+/// Whether this node's state shows a seat that a request has taken with this lease, whose id is `lock/NAME/…`.
 pub(super) fn has_seat(lease: &[u8], state: &State) -> bool {
     let Some(rest) = lease.strip_prefix(PREFIX.as_bytes()) else { return false };
-    let mark = format!("id={:016x}-", claim_id(lease));
-    let value_of = |key: Bytes| Some(state.read(&key).ok()??.value);
-    let is_own = |value: Bytes| value.windows(mark.len()).any(|part| part == mark.as_bytes());
+    let Some(slash) = rest.iter().rposition(|byte| *byte == b'/') else { return false };
+    let name = &rest[..slash];
 
-    // The lease's id begins with the lock's name and a slash, and that name may have slashes too.
-    let mut names = (0..rest.len()).filter(|end| rest[*end] == b'/').map(|end| &rest[..end]);
-    names.any(|name| {
-        let holders = value_of(key_of(name)).and_then(|gate| holders_in(&gate)).unwrap_or(0);
-        (1..=holders.min(HOLDERS_MAX)).filter_map(|seat| value_of(seat_key(name, seat))).any(is_own)
-    })
+    // A user can put any value under these keys, but a claim writes only short ones.
+    let value_of = |key: Bytes| {
+        let is_short = state.value_bytes(&key) <= 2 * HOLDER_BYTES_MAX;
+        if is_short { Some(state.read(&key).ok()??.value) } else { None }
+    };
+    let Some(holders @ 2..=HOLDERS_MAX) = value_of(key_of(name)).and_then(|gate| holders_in(&gate)) else {
+        return false;
+    };
+
+    let claim = Claim::with_holders(key_of(name), holders, "", claim_id(lease), TTL_MIN);
+    (1..=holders).filter_map(|seat| value_of(seat_key(name, seat))).any(|value| claim.is_own(&value))
 }
 
 /// Reads the body of a request for the lock with this key.

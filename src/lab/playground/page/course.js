@@ -27,7 +27,7 @@ const scenes = new Map();
 
 const isBusy = () => byId("main").ariaBusy === "true";
 
-/** The steps cannot be played, so it is of no use to ask again. */
+/** The steps cannot be played, so asking again would not help. */
 class Refusal extends Error {}
 
 async function post(path, body) {
