@@ -56,7 +56,7 @@
 //! | `synod-lab` | stage, playground, local clusters |
 //!
 //! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and
-//! `docs/put.md` follows a request through all layers.
+//! `docs/internals/put.md` follows a request through all layers.
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone: see `console`
 
 #[cfg(feature = "server")]

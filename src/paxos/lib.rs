@@ -206,7 +206,7 @@
 //! 6. `configuration`, `replica::reconfiguration`: changing the members.
 //! 7. `window`, `replica::fetches`: catching up quickly over a long link. Safety does not depend on them.
 //!
-//! `docs/paxos.md` is a longer introduction, `docs/put.md` follows one write through the server, and
+//! `docs/paxos.md` is a longer introduction, `docs/internals/put.md` follows one write through the server, and
 //! `docs/internals/safety.md` has the proofs. The algorithm is from Lamport, "Paxos Made Simple" (2001).
 //!
 //! Not here: the bytes of messages and records (`synod-proto`). The meaning of entries, batching, deduplication of

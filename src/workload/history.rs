@@ -1,5 +1,5 @@
 //! Histories: the calls and replies of every client, with their times. The format is Jepsen's, as JSON Lines.
-//! `docs/reference/workloads.md` has its rules, which the reader enforces.
+//! `docs/internals/histories.md` has its rules, which the reader enforces.
 //!
 //! A line is an [`Event`]; an invocation and its completion are an [`Operation`]. The end of an operation that was done
 //! also has its [`Place`] in the order of the store, if the store reports one. Transactions, prefix deletes, reads of several

@@ -1,19 +1,35 @@
-//! Generates tables of `docs/reference/debug-port.md` from the descriptions in the code, and checks that they are current.
+//! Generates the tables of the debug port's fields from the descriptions in the code, and checks that they are current.
 //!
 //! Each stands between `<!-- generated: NAME -->` and `<!-- end -->`. The source is read as rustfmt lays it out.
 //!
-//! Not here: the comparison of the page with a node's replies (`monitoring::debug_port::fields`).
+//! Not here: the comparison of the pages with a node's replies (`monitoring::debug_port::fields`).
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::{env, fs};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/debug-port.md");
+const PAGES: [&str; 2] = ["docs/reference/debug-port.md", "docs/internals/debug-fields.md"];
 const BEGIN: &str = "<!-- generated: ";
 const END: &str = "<!-- end -->";
 
 #[test]
 fn generated_tables_are_current() {
-    let recorded = fs::read_to_string(PAGE).expect("the page can be read");
+    for name in PAGES {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+        let recorded = fs::read_to_string(&path).expect("the page can be read");
+        let page = with_current_tables(&recorded);
+        if env::var_os("RECORD").is_some() {
+            fs::write(&path, page).expect("the page can be written");
+        } else {
+            assert!(
+                page == recorded,
+                "{name} differs from the comments in the code: edit those, and run `make debug-fields`"
+            );
+        }
+    }
+}
+
+fn with_current_tables(recorded: &str) -> String {
     let (introduction, rest) = recorded.split_once(BEGIN).expect("the page has generated tables");
     let mut page = introduction.to_owned();
     for part in rest.split(BEGIN) {
@@ -21,14 +37,7 @@ fn generated_tables_are_current() {
         let (_, after) = part.split_once(END).expect("the table has an end");
         page += &format!("{BEGIN}{name} -->\n\n{}\n{END}{after}", table(name));
     }
-    if env::var_os("RECORD").is_some() {
-        fs::write(PAGE, page).expect("the page can be written");
-    } else {
-        assert!(
-            page == recorded,
-            "{PAGE} differs from the comments in the code: edit those, and run `make debug-fields`"
-        );
-    }
+    page
 }
 
 fn table(name: &str) -> String {

@@ -1,5 +1,5 @@
-//! Every relative link in the documents leads to a file that exists, and to a heading in it. The code that `docs/put.md`
-//! shows is the real code. Pages for users do not link to Rust files.
+//! Every relative link in the documents leads to a file that exists, and to a heading in it. The code that
+//! `docs/internals/put.md` shows is the real code. Pages for users do not link to Rust files, and describe this release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// Folders without documents of this repository.
 const SKIPPED: [&str; 3] = [".git", "data", "target"];
+const PUT: &str = "docs/internals/put.md";
 
 #[test]
 fn every_relative_link_leads_to_a_file_and_a_heading() {
@@ -33,7 +34,7 @@ fn every_relative_link_leads_to_a_file_and_a_heading() {
 /// An installation has the manual, but not the source.
 #[test]
 fn user_pages_do_not_link_to_rust_files() {
-    let about_code = ["internals", "paxos.md", "put.md", "rust.md", "reference/performance.md"];
+    let about_code = ["internals", "paxos.md", "rust.md", "reference/performance.md"];
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     let mut pages = documents(&manual);
     pages.retain(|path, _| !about_code.iter().any(|name| path.starts_with(manual.join(name))));
@@ -50,10 +51,58 @@ fn user_pages_do_not_link_to_rust_files() {
     assert!(found.is_empty(), "move what users need from these files into the manual:\n{}", found.join("\n"));
 }
 
+/// A reader who is not upgrading has no use for the rules of another release.
+#[test]
+fn only_the_pages_on_upgrades_name_old_releases() {
+    let about_versions = ["internals", "upgrading.md", "reference/versions.md"];
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    let mut pages = documents(&manual);
+    pages.retain(|path, _| !about_versions.iter().any(|name| path.starts_with(manual.join(name))));
+    assert!(pages.len() > 5, "the pages are found");
+    let mut found = Vec::new();
+    for (path, text) in &pages {
+        found.extend(named_versions(text).iter().map(|name| format!("{}: {name}", path.display())));
+    }
+    assert!(found.is_empty(), "move these to upgrading.md, versions.md or the changelog:\n{}", found.join("\n"));
+}
+
+#[test]
+fn named_versions_are_those_of_synod() {
+    let text = "Since 0.14.0. [Protocol\nversion 5](x.md), version 9 of the protocol, and protocol 3";
+    assert_eq!(named_versions(text), ["0.14.0", "protocol version 5", "version 9 of the protocol", "protocol 3"]);
+    let others =
+        format!("{} at 10.0.1.0 has Redis 8.0.0, the protocol version, and version 12", env!("CARGO_PKG_VERSION"));
+    assert!(named_versions(&others).is_empty());
+}
+
+/// The earlier releases and the protocol versions that `text` names by their numbers.
+fn named_versions(text: &str) -> Vec<String> {
+    let releases = read("tests/upgrade/releases");
+    let releases = Vec::from_iter(releases.lines().filter_map(|line| line.split(' ').nth(1)));
+    let is_old_release = |word: &str| releases.contains(&word) && word != env!("CARGO_PKG_VERSION");
+    let is_number = |word: &str| word.parse::<u32>().is_ok();
+
+    let text = text.to_lowercase();
+    let words = text.split(|c: char| !c.is_alphanumeric() && c != '.').map(|word| word.trim_matches('.'));
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    let mut found = Vec::new();
+    for at in 0..words.len() {
+        let length = match words[at..] {
+            [word, ..] if is_old_release(word) => 1,
+            ["protocol", number, ..] if is_number(number) => 2,
+            ["protocol", "version" | "versions", number, ..] if is_number(number) => 3,
+            ["version", number, "of", "the", "protocol", ..] if is_number(number) => 5,
+            _ => continue,
+        };
+        found.push(words[at..at + length].join(" "));
+    }
+    found
+}
+
 /// An excerpt begins with a comment that names its file. A line `// …` stands for omitted lines.
 #[test]
 fn every_excerpt_of_the_put_stands_in_the_file_that_it_names() {
-    let page = read("docs/put.md");
+    let page = read(PUT);
     let excerpts = Vec::from_iter(page.split("```rust\n").skip(1));
     assert!(excerpts.len() > 5, "the excerpts are found");
     for excerpt in excerpts {
@@ -64,7 +113,7 @@ fn every_excerpt_of_the_put_stands_in_the_file_that_it_names() {
         let mut rest = &source[..];
         for part in Vec::from_iter(lines).split(|line| *line == "// …") {
             let at = rest.windows(part.len()).position(|lines| lines == part);
-            let at = at.unwrap_or_else(|| panic!("docs/put.md is out of date: {file} has no\n{}", part.join("\n")));
+            let at = at.unwrap_or_else(|| panic!("{PUT} is out of date: {file} has no\n{}", part.join("\n")));
             rest = &rest[at + part.len()..];
         }
     }
@@ -73,13 +122,13 @@ fn every_excerpt_of_the_put_stands_in_the_file_that_it_names() {
 /// A link of the form ``[`name`](file.rs)`` names a function.
 #[test]
 fn every_function_of_the_put_is_in_the_file_that_it_links_to() {
-    let page = read("docs/put.md");
-    let links = page.split("[`").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once("`](../"));
+    let page = read(PUT);
+    let links = page.split("[`").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once("`](../../"));
     assert!(links.clone().count() > 5, "the links are found");
     for (name, file) in links {
         let source = read(file);
         let is_defined = ["(", "<"].iter().any(|next| source.contains(&format!("fn {name}{next}")));
-        assert!(is_defined, "docs/put.md is out of date: {file} has no `{name}`");
+        assert!(is_defined, "{PUT} is out of date: {file} has no `{name}`");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Formats answers as JSON.
 //!
 //! Bytes in UTF-8 are a string under their name. Any others are in base64, and their name ends in `_base64`.
-//! `docs/reference/debug-port.md` explains the fields.
+//! `docs/internals/debug-fields.md` explains the fields.
 
 use super::super::outcome::AnswerKind;
 use super::super::reply::{LeaseReply, Reply, Shape};

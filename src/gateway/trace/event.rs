@@ -1,6 +1,6 @@
 //! One protocol event of a node, as `tail` and reports show it.
 //!
-//! The names of the JSON fields are stable, and `docs/reference/debug-port.md` explains them.
+//! The names of the JSON fields are stable, and `docs/internals/debug-fields.md` explains them.
 //!
 //! Not here: events in the node's memory, which are smaller (`monitor::event_log`).
 

@@ -1,7 +1,7 @@
 //! The trace: what several nodes did, with all times on the clock of one of them.
 //!
 //! Times are microseconds since the start of the viewpoint's process. They are negative for what other nodes did before.
-//! The web UI gets the JSON from `/trace.json`. `docs/reference/debug-port.md` lists its fields.
+//! The web UI gets the JSON from `/trace.json`. `docs/internals/debug-fields.md` lists its fields.
 //!
 //! Not here: how it is made (`join`).
 

@@ -1,6 +1,6 @@
 //! Jepsen's format of a history: one operation per line, as an EDN map.
 //!
-//! `docs/reference/workloads.md` describes what [`to_edn`] writes, and how Knossos checks it.
+//! `docs/internals/histories.md` describes what [`to_edn`] writes, and how Knossos checks it.
 //!
 //! The reader accepts maps one after the other, or in one vector or list. Keywords and symbols count as text, sets and
 //! lists as arrays. Tags (`#jepsen.history.Op{..}`) are skipped.

@@ -1,6 +1,6 @@
 //! The JSON form of transactions, of reads of several keys, and of watches, with their answers.
 //!
-//! `docs/reference/workloads.md` has examples.
+//! `docs/internals/histories.md` has examples.
 //!
 //! Not here: what actions do ([`synod_proto::kv::txn`]).
 

@@ -4,7 +4,10 @@ use super::at_leader_with_a_key;
 use crate::support::wait_for;
 use serde_json::Value;
 
-const PAGE: &str = include_str!("../../../docs/reference/debug-port.md");
+const PAGE: &str = concat!(
+    include_str!("../../../docs/internals/debug-fields.md"),
+    include_str!("../../../docs/reference/debug-port.md")
+);
 
 /// The text between this heading and the next one.
 fn section(heading: &str) -> &'static str {
@@ -56,7 +59,7 @@ fn assert_explained(view: &Value, text: &str) {
     for (name, value) in view.as_object().into_iter().flatten() {
         let groups = name.match_indices('_').map(|(at, _)| format!("`{}_…`", &name[..at]));
         let mut forms = [format!("`{name}`"), format!(".{name}`")].into_iter().chain(groups);
-        assert!(forms.any(|form| text.contains(&form)), "docs/reference/debug-port.md lacks `{name}` of {view}");
+        assert!(forms.any(|form| text.contains(&form)), "the manual lacks `{name}` of {view}");
         assert_explained(value, text);
     }
 }

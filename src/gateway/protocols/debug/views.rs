@@ -1,5 +1,5 @@
 //! The results of the commands, each as one JSON object. `reply` generates the text. The names are stable, and
-//! `docs/reference/debug-port.md` says what each field means.
+//! `docs/internals/debug-fields.md` says what each field means.
 
 use super::command;
 use crate::config::{Config, DebugListen};
