@@ -15,4 +15,5 @@ mod protocol_md;
 mod readme;
 mod recipes;
 mod setup_hosts;
+mod site_loss;
 mod tour;

@@ -9,6 +9,7 @@ pub const PAGE: &str = concat!(
     include_str!("../../docs/troubleshooting.md"),
     include_str!("../../docs/archive.md"),
     include_str!("../../docs/reference/archive.md"),
+    include_str!("../../docs/site-loss.md"),
 );
 
 /// The blocks of commands in the section with this heading.
