@@ -6,7 +6,7 @@
 use crate::support::hosts::{Host, Network};
 use crate::support::process::Process;
 use crate::support::run::{Run, with_path};
-use crate::support::{PATIENCE, directory};
+use crate::support::{PATIENCE, directory, wait_for};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -83,15 +83,26 @@ fn the_setup_guide_leads_to_a_working_application() {
         machines.insert(name, Machine { host: network.add_host(number), home, settings: String::new() });
     }
 
-    let mut nodes = Vec::new();
+    let mut services = Vec::new();
     for (language, text) in blocks() {
         let name = text.lines().next().and_then(|line| line.strip_prefix("# on ")).unwrap_or("own");
         match language {
             "sh" if name == "db1" => {
                 for (id, name) in (1..).zip(NODES) {
                     let script = text.replace("synodd --id 1", &format!("exec synodd --id {id}"));
-                    nodes.push(Process::spawn(machines[name].shell(&script).stderr(Stdio::null())));
+                    services.push(Process::spawn(machines[name].shell(&script).stderr(Stdio::null())));
                 }
+            }
+            "sh" if text.starts_with("synod archive ") => {
+                let mut archiver = machines[name].shell(&format!("exec {text}"));
+                services.push(Process::spawn(archiver.stdout(Stdio::null()).stderr(Stdio::null())));
+                let check = || machines[name].shell("synod archive archive --check").run();
+                wait_for("the archive has its first backup", || check().stdout.contains("restores revision"));
+            }
+            "console" if text.contains("--archive") => {
+                let history = || machines[name].shell("synod history shop/color --archive archive").run();
+                wait_for("the archive has the write", || history().stdout.contains("blue"));
+                machines.get_mut(name).expect(name).run_session(&text);
             }
             "sh" => drop(machines.get_mut(name).expect(name).run(&text)),
             "console" => machines.get_mut(name).expect(name).run_session(&text),
@@ -102,8 +113,11 @@ fn the_setup_guide_leads_to_a_working_application() {
 
     assert_eq!(machines["own"].shell("synod get shop/color").run().ok().stdout, "blue\n");
     machines["own"].shell("synod inspect --check first.snap").run().shows(0, "clean");
-    let outside = machines["app"].shell("sed s,shop/,other/, shop.py | python3 -").run();
+    let outside = machines["app"].shell("sed s,shop/,blog/, shop.py | python3 -").run();
     outside.reports(1, "forbidden");
+    let as_blog = |words: &str| machines["own"].shell(&format!("SYNOD_SECRET_FILE=blog.secret synod {words}")).run();
+    as_blog("put blog/color red").ok();
+    as_blog("get shop/color").reports(3, "forbidden");
 
     assert_eq!(ports().len(), 6);
     for port in ports() {
