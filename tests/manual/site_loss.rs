@@ -187,7 +187,11 @@ fn a_retired_site_serves_nobody() {
     for id in OLD_SITE {
         sites.boot(id);
         wait_for("the old node runs", || sites.run_at_old_site("get shop/color --stale").code == Some(0));
-        sites.run_at_old_site("--timeout 1s put shop/color old").reports(3, "no_quorum");
+        wait_for("the old node says that it has no majority", || {
+            let lock = sites.run_at_old_site("--timeout 1s lock job --wait 0s -- echo ran");
+            assert_eq!(lock.stdout, "", "one old node has granted a lock");
+            lock.stderr.contains("no_quorum")
+        });
         sites.stop(id);
         sites.shell(&format!("db{id}"), &retire).run().ok();
     }
