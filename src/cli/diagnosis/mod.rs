@@ -1,7 +1,7 @@
 //! What has happened to a cluster, and the one next step. `status`, `doctor` and `members` print it.
 //!
 //! No node can tell this alone: an empty one may be new, or may have lost its disk along with all others. So the
-//! diagnosis is a pure function of all nodes' states. Invariants:
+//! diagnosis is a pure function of all nodes' statuses. Invariants:
 //! * `advice-keeps-the-only-copy`: A step gives up a directory with data only while enough other voters answer with intact
 //!   data, and then moves it aside. No cluster is founded while a node is silent, because that node may hold the only copy.
 //! * `advice-names-every-copy`: Before it falls back on a backup, a step names each node that may have data: members, and all
@@ -17,10 +17,10 @@ mod rules;
 mod tests;
 mod words;
 
-pub(super) use node::{disk_reserve, is_stranded};
+pub(super) use node::{disk_reserve, is_full, is_stranded, lacks_link, tls_failure};
 
 use super::Global;
-use node::{Node, State};
+use node::{Node, heard_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -172,7 +172,7 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     let answers = global.security()?.node_statuses(&addresses, &Options::random()?, timeout)?;
     for ((_, node), answer) in taken.into_iter().zip(answers) {
         if let Ok(status) = answer {
-            node.set_occupant(&StatusView::from_json(&status));
+            node.set_occupant(StatusView::from_json(&status));
         }
     }
 
@@ -189,14 +189,14 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
 /// Further nodes to ask, which the survey cannot find because nodes without a cluster report no members. They are the
 /// nodes that those have found at their `--join` addresses, or have heard of since they lost their state.
 fn leads(rows: &[NodeStatus]) -> BTreeSet<(Option<NodeId>, String)> {
-    let states = Vec::from_iter(rows.iter().flat_map(NodeStatus::view).map(|status| State::of(&status)));
-    let has_cluster = states.iter().any(|state| state.cluster.is_some());
+    let statuses = Vec::from_iter(rows.iter().flat_map(NodeStatus::view));
+    let has_cluster = statuses.iter().any(|status| status.founded);
     // The members of a cluster that serves are known, and it needs no other copy.
-    let is_served = |state: &&State| state.cluster.is_some() && states.iter().any(|other| other.has_quorum);
-    let heard_of = states.iter().filter(|state| !is_served(state)).flat_map(|state| state.heard_of.clone());
-    let heard_of = heard_of.filter_map(|(id, address)| Some((Some(id), address?)));
-    let unfounded = states.iter().filter(|state| state.cluster.is_none());
-    let places = unfounded.flat_map(|state| state.join_addresses.clone()).chain(heard_of);
+    let is_served = |status: &StatusView| status.founded && statuses.iter().any(|other| other.has_quorum);
+    let peers = statuses.iter().filter(|status| !is_served(status)).flat_map(heard_of);
+    let peers = peers.filter_map(|peer| Some((Some(NodeId(peer.id)), peer.address.clone()?)));
+    let joined = statuses.iter().filter(|status| !status.founded).flat_map(|status| &status.join_addresses);
+    let places = joined.map(|place| (place.id.map(NodeId), place.address.clone())).chain(peers);
     // If there is a cluster, its member list shows which nodes are missing, so addresses without a known node are
     // skipped.
     places.filter(|(id, _)| id.is_some() || !has_cluster).collect()

@@ -1,21 +1,25 @@
-//! From the states of all nodes to the diagnosis. Each list of rules begins with what endangers the data most.
+//! From the statuses of all nodes to the diagnosis. Each list of rules begins with what endangers the data most.
 
-use super::node::{Holds, Node, State};
+use super::node::{
+    Holds, Node, founding, has_copy, has_data, heard_of, holds, is_damaged, is_full, is_stalled, is_stranded,
+    is_witness, lacks_link, tls_failure, weaker_flag,
+};
 use super::{Cluster, Copies, Diagnosis, Flag};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
+use synod_client::status::{StatusView, VoterCode};
 use synod_paxos::NodeId;
 
 /// The most urgent problem of these nodes; `None` if they have none.
 pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
-    if states(nodes).next().is_none() {
+    if statuses(nodes).next().is_none() {
         let refusal = nodes.iter().find_map(refusal).map(String::from);
         return Some(Diagnosis::NoAnswer { refusal });
     }
 
     // An empty node that was started with the id of a running member comes first. The other rules would take it for
     // that member, and conclude that the member's data is lost.
-    if let Some(found) = id_in_use(nodes, |state| state.is_id_in_use) {
+    if let Some(found) = id_in_use(nodes, |status| status.voter_code == Some(VoterCode::IdInUse)) {
         return Some(found);
     }
 
@@ -27,7 +31,7 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
             // If a node of another cluster answers where a member is expected, that member runs on the wrong data
             // directory.
             let is_at_a_member =
-                |other: &&Cluster| answers(nodes).any(|(node, state)| node.member.is_some() && state.is_of(other));
+                |other: &&Cluster| answers(nodes).any(|(node, status)| node.member.is_some() && other.has(status));
             match others.iter().find(is_at_a_member).cloned() {
                 Some(other) => Some(Diagnosis::WrongDirectory { own: own.clone(), other }),
                 None => Some(Diagnosis::TwoClusters { clusters }),
@@ -36,9 +40,9 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
     }
 }
 
-fn id_in_use(nodes: &[Node], is_rival: impl Fn(&State) -> bool) -> Option<Diagnosis> {
-    let rivals = answers(nodes).filter(|(_, state)| is_rival(state));
-    let rivals = BTreeMap::from_iter(rivals.map(|(node, state)| (state.id, node.address.clone())));
+fn id_in_use(nodes: &[Node], is_rival: impl Fn(&StatusView) -> bool) -> Option<Diagnosis> {
+    let rivals = answers(nodes).filter(|(_, status)| is_rival(status));
+    let rivals = BTreeMap::from_iter(rivals.map(|(node, status)| (NodeId(status.id), node.address.clone())));
     let nodes = Vec::from_iter(rivals);
     (!nodes.is_empty()).then_some(Diagnosis::IdInUse { nodes })
 }
@@ -46,19 +50,19 @@ fn id_in_use(nodes: &[Node], is_rival: impl Fn(&State) -> bool) -> Option<Diagno
 /// Groups the nodes by their founded cluster. The clusters of expected members come first, in the order of the nodes.
 fn clusters(nodes: &[Node]) -> Vec<Cluster> {
     let mut clusters: Vec<Cluster> = Vec::new();
-    let (members, others): (Vec<_>, Vec<_>) = answers(nodes).partition(|(node, _)| node.member.is_some());
-    for (node, state) in members.into_iter().chain(others) {
-        let Some(id) = &state.cluster else { continue };
-        if !clusters.iter().any(|known| known.id == *id) {
-            clusters.push(Cluster { id: id.clone(), nodes: Vec::new(), keys: None, serves: false });
+    let founded = answers(nodes).filter(|(_, status)| status.founded);
+    let (members, others): (Vec<_>, Vec<_>) = founded.partition(|(node, _)| node.member.is_some());
+    for (node, status) in members.into_iter().chain(others) {
+        if !clusters.iter().any(|known| known.has(status)) {
+            clusters.push(Cluster { id: status.cluster_id.clone(), nodes: Vec::new(), keys: None, serves: false });
         }
 
-        for cluster in clusters.iter_mut().filter(|known| known.id == *id) {
-            if !cluster.nodes.iter().any(|(known, _)| *known == state.id) {
-                cluster.nodes.push((state.id, node.address.clone()));
+        for cluster in clusters.iter_mut().filter(|known| known.has(status)) {
+            if !cluster.nodes.iter().any(|(known, _)| known.0 == status.id) {
+                cluster.nodes.push((NodeId(status.id), node.address.clone()));
             }
-            cluster.keys = cluster.keys.max(state.keys);
-            cluster.serves |= state.has_quorum;
+            cluster.keys = cluster.keys.max(status.keys);
+            cluster.serves |= status.has_quorum;
         }
     }
     clusters
@@ -72,7 +76,7 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
 
     let missing = missing_nodes(nodes);
 
-    if states(nodes).any(|state| state.holds == Holds::Remains) {
+    if statuses(nodes).any(StatusView::has_lost_state) {
         let copies = Copies { found: found_copies(nodes), ..Copies::default() };
         return Some(if missing.is_empty() {
             Diagnosis::AllDataLost { copies }
@@ -82,8 +86,8 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     }
 
     if !missing.is_empty() {
-        let joins = states(nodes).any(|state| state.joins);
-        let has_begun = states(nodes).any(|state| state.founding.is_some());
+        let joins = statuses(nodes).any(|status| status.joins);
+        let has_begun = statuses(nodes).any(|status| founding(status).is_some());
         return Some(Diagnosis::NodesMissing { missing, joins, has_begun });
     }
 
@@ -96,17 +100,17 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
         return Some(Diagnosis::DifferentBackups { backups });
     }
 
-    let empty = ids(states(nodes).filter(|state| state.holds == Holds::Nothing));
-    let addresses = BTreeMap::from_iter(answers(nodes).map(|(node, state)| (state.id, &node.address)));
+    let empty = ids(statuses(nodes).filter(|status| holds(status) == Holds::Nothing));
+    let addresses = BTreeMap::from_iter(answers(nodes).map(|(node, status)| (NodeId(status.id), &node.address)));
     let list = Vec::from_iter(addresses.iter().map(|(id, address)| format!("{}={address}", id.0))).join(" ");
-    let roster = states(nodes).find_map(|state| state.founding.as_ref());
-    let has_begun = roster.is_some() && states(nodes).all(|state| state.founding.as_ref() == roster);
+    let roster = statuses(nodes).find_map(founding);
+    let has_begun = roster.is_some() && statuses(nodes).all(|status| founding(status) == roster);
 
     match backups.pop() {
         Some((restored, _)) if !empty.is_empty() => Some(Diagnosis::PartialRestore { restored, empty }),
         // With `--cluster` or a roster, the nodes initialize the cluster as soon as they are connected.
-        _ if has_begun || !states(nodes).any(|state| state.joins) => {
-            Some(not_connected(&Vec::from_iter(states(nodes))).unwrap_or(Diagnosis::NoLeader))
+        _ if has_begun || !statuses(nodes).any(|status| status.joins) => {
+            Some(not_connected(&Vec::from_iter(statuses(nodes))).unwrap_or(Diagnosis::NoLeader))
         }
         Some((_, slot)) => Some(Diagnosis::WaitsForInitRestored { list, slot }),
         None => Some(Diagnosis::WaitsForInit { list }),
@@ -121,14 +125,14 @@ fn missing_nodes(nodes: &[Node]) -> Vec<String> {
         return silent;
     }
 
-    let answering = ids(states(nodes));
-    let awaited = states(nodes).flat_map(|state| &state.waits_for);
-    let found = states(nodes).flat_map(|state| &state.join_addresses).flat_map(|(id, _)| id);
-    let known = awaited.chain(found).chain(heard_of(nodes));
-    let mut unseen = BTreeSet::from_iter(known.filter(|id| !answering.contains(id)).map(NodeId::to_string));
+    let answering = ids(statuses(nodes));
+    let awaited = statuses(nodes).flat_map(|status| &status.waits_for).copied();
+    let found = statuses(nodes).flat_map(|status| &status.join_addresses).filter_map(|place| place.id);
+    let known = awaited.chain(found).map(NodeId).chain(remembered(nodes));
+    let mut unseen = BTreeSet::from_iter(known.filter(|id| !answering.contains(id)).map(|id| id.to_string()));
 
     // A node that has not yet probed its `--join` addresses cannot name the nodes there.
-    if states(nodes).any(|state| state.joins && state.join_addresses.is_empty()) {
+    if statuses(nodes).any(|status| status.joins && status.join_addresses.is_empty()) {
         unseen.insert("the nodes in --join".into());
     }
     Vec::from_iter(unseen)
@@ -137,14 +141,13 @@ fn missing_nodes(nodes: &[Node]) -> Vec<String> {
 /// For each distinct backup, the nodes that hold it and its slot. The highest slot comes first.
 fn nodes_by_backup(nodes: &[Node]) -> Vec<(Vec<NodeId>, u64)> {
     // A user may lack the rights to see the digest. Unless every backup has one, only the slots are compared.
-    let has_digests = !states(nodes).any(|state| matches!(state.holds, Holds::Backup { digest: None, .. }));
+    let restored = || statuses(nodes).filter(|status| holds(status) == Holds::Backup);
+    let has_digests = restored().all(|status| status.digest.is_some());
 
     let mut backups: BTreeMap<_, BTreeSet<NodeId>> = BTreeMap::new();
-    for state in states(nodes) {
-        if let Holds::Backup { slot, digest } = &state.holds {
-            let digest = if has_digests { digest.as_ref() } else { None };
-            backups.entry((*slot, digest)).or_default().insert(state.id);
-        }
+    for status in restored() {
+        let digest = if has_digests { status.digest.as_ref() } else { None };
+        backups.entry((status.applied, digest)).or_default().insert(NodeId(status.id));
     }
 
     backups.into_iter().rev().map(|((slot, _), ids)| (Vec::from_iter(ids), slot)).collect()
@@ -152,26 +155,26 @@ fn nodes_by_backup(nodes: &[Node]) -> Vec<(Vec<NodeId>, u64)> {
 
 /// A mistake in the flags of nodes without a cluster, for which `synod init` would refuse them.
 fn founding_obstacle(nodes: &[Node]) -> Option<Diagnosis> {
-    if let Some((_, state)) = answers(nodes).find(|(node, _)| node.is_second) {
-        return Some(Diagnosis::DuplicateId { node: state.id });
+    if let Some((_, status)) = answers(nodes).find(|(node, _)| node.is_second) {
+        return Some(Diagnosis::DuplicateId { node: NodeId(status.id) });
     }
 
-    let listed = ids(states(nodes).filter(|state| !state.joins));
-    if !listed.is_empty() && states(nodes).any(|state| state.joins) {
+    let listed = ids(statuses(nodes).filter(|status| !status.joins));
+    if !listed.is_empty() && statuses(nodes).any(|status| status.joins) {
         return Some(Diagnosis::MixedFlags { listed });
     }
 
-    let name = usual(states(nodes).filter_map(|state| state.cluster_name.as_ref()));
+    let name = usual(statuses(nodes).filter_map(|status| status.cluster_name.as_ref()));
     if let Some(found) = name.and_then(|name| misnamed(nodes, name)) {
         return Some(found);
     }
 
-    let ms = usual(states(nodes).map(|state| state.lease_ms))?;
-    if let Some(state) = states(nodes).find(|state| state.lease_ms != ms) {
-        return Some(Diagnosis::WrongFlag { node: state.id, flag: Flag::ReadLease { ms } });
+    let ms = usual(statuses(nodes).map(|status| status.lease_ms))?;
+    if let Some(status) = statuses(nodes).find(|status| status.lease_ms != ms) {
+        return Some(Diagnosis::WrongFlag { node: NodeId(status.id), flag: Flag::ReadLease { ms } });
     }
 
-    states(nodes).find_map(|state| states(nodes).find_map(|other| less_secure(state, other)))
+    statuses(nodes).find_map(|status| statuses(nodes).find_map(|other| less_secure(status, other)))
 }
 
 /// The most frequent value; in a tie, the first.
@@ -184,27 +187,30 @@ fn usual<T: PartialEq>(values: impl Iterator<Item = T>) -> Option<T> {
 
 /// A node without a cluster whose `--cluster-name` is not `name`.
 fn misnamed(nodes: &[Node], name: &str) -> Option<Diagnosis> {
-    let is_misnamed = |state: &&State| state.cluster_name.as_ref().is_some_and(|other| other != name);
-    let state =
-        states(nodes).filter(|state| matches!(state.holds, Holds::Nothing | Holds::Backup { .. })).find(is_misnamed)?;
-    Some(Diagnosis::WrongName { node: state.id, name: name.into(), is_restored: state.holds != Holds::Nothing })
+    let is_misnamed = |status: &&StatusView| status.cluster_name.as_ref().is_some_and(|other| other != name);
+    let status =
+        statuses(nodes).filter(|status| matches!(holds(status), Holds::Nothing | Holds::Backup)).find(is_misnamed)?;
+    Some(Diagnosis::WrongName {
+        node: NodeId(status.id),
+        name: name.into(),
+        is_restored: holds(status) != Holds::Nothing,
+    })
 }
 
-/// The diagnosis if `other` requires TLS or a users file, and `state` does not (`new-node-is-as-secure`).
-fn less_secure(state: &State, other: &State) -> Option<Diagnosis> {
-    let tls = (other.requires_tls && !state.requires_tls).then_some(Flag::TlsRequired);
-    let flag = tls.or((other.needs_users_file && !state.has_users).then_some(Flag::Users))?;
-    Some(Diagnosis::WrongFlag { node: state.id, flag })
+/// The diagnosis if `other` requires TLS or a users file, and `status` does not.
+fn less_secure(status: &StatusView, other: &StatusView) -> Option<Diagnosis> {
+    Some(Diagnosis::WrongFlag { node: NodeId(status.id), flag: weaker_flag(status, other)? })
 }
 
 /// `advice-names-every-copy`: the nodes that answer and may have entries, including learners and former members.
 fn found_copies(nodes: &[Node]) -> BTreeMap<NodeId, String> {
-    let copies = answers(nodes).filter(|(_, state)| state.has_copy());
-    copies.map(|(node, state)| (state.id, node.address.clone())).collect()
+    let copies = answers(nodes).filter(|(_, status)| has_copy(status));
+    copies.map(|(node, status)| (NodeId(status.id), node.address.clone())).collect()
 }
 
-fn heard_of(nodes: &[Node]) -> impl Iterator<Item = &NodeId> {
-    states(nodes).flat_map(|state| &state.heard_of).map(|(id, _)| id)
+/// The nodes of which those with lost state have heard.
+fn remembered(nodes: &[Node]) -> impl Iterator<Item = NodeId> {
+    statuses(nodes).flat_map(heard_of).map(|peer| NodeId(peer.id))
 }
 
 /// The nodes, as seen from the only founded cluster among them.
@@ -215,19 +221,21 @@ struct Founded<'a> {
     voters: Vec<NodeId>,
     learners: Vec<NodeId>,
     /// The members that answer.
-    members: Vec<&'a State>,
+    members: Vec<&'a StatusView>,
 }
 
 impl<'a> Founded<'a> {
     fn of(nodes: &'a [Node], cluster: &'a Cluster) -> Founded<'a> {
-        let own = states(nodes).filter(|state| state.is_of(cluster) && !state.voters.is_empty());
-        let newest = own.max_by_key(|state| state.config);
-        let (voters, learners) = newest.map(|it| (it.voters.clone(), it.learners.clone())).unwrap_or_default();
+        let has_voters = |status: &StatusView| status.voters.as_ref().is_some_and(|voters| !voters.is_empty());
+        let own = statuses(nodes).filter(|status| cluster.has(status) && has_voters(status));
+        let newest = own.max_by_key(|status| status.config.unwrap_or(0));
+        let voters = Vec::from_iter(newest.iter().flat_map(|it| &it.voters).flatten().copied().map(NodeId));
+        let learners = Vec::from_iter(newest.iter().flat_map(|it| &it.learners).copied().map(NodeId));
 
         // If several processes answer with one id, the member is the one with data, and preferably of this cluster.
         let member = |id: &NodeId| {
-            let with_id = states(nodes).filter(|state| state.id == *id);
-            with_id.max_by_key(|state| (state.holds == Holds::Data, state.is_of(cluster)))
+            let with_id = statuses(nodes).filter(|status| status.id == id.0);
+            with_id.max_by_key(|status| (has_data(status), cluster.has(status)))
         };
         let members = voters.iter().chain(&learners).filter_map(member).collect();
         Founded { nodes, cluster, voters, learners, members }
@@ -239,7 +247,7 @@ impl<'a> Founded<'a> {
             Founded::duplicate_id,
             // An empty node with a member's id cannot report the conflict itself if that member is the only node at its
             // `--join` addresses.
-            |all: &Self| id_in_use(all.nodes, |state| state.holds == Holds::Nothing && all.has_twin(state)),
+            |all: &Self| id_in_use(all.nodes, |status| holds(status) == Holds::Nothing && all.has_twin(status)),
             |all: &Self| without_tls(all.nodes),
             Founded::unfinished_founding,
             // This comes before the next two rules, which would advise stopping a stranded node and salvaging its
@@ -272,74 +280,77 @@ impl<'a> Founded<'a> {
     }
 
     /// The voters that answer, and of which `is_so` holds.
-    fn voters_with(&self, is_so: impl Fn(&State) -> bool) -> Vec<NodeId> {
-        let voters = self.members.iter().filter(|state| self.voters.contains(&state.id));
-        ids(voters.copied().filter(|state| is_so(state)))
+    fn voters_with(&self, is_so: impl Fn(&StatusView) -> bool) -> Vec<NodeId> {
+        let voters = self.members.iter().filter(|status| self.voters.contains(&NodeId(status.id)));
+        ids(voters.copied().filter(|status| is_so(status)))
     }
 
     fn silent(&self, among: &[NodeId]) -> Vec<NodeId> {
-        let is_silent = |id: &NodeId| self.members.iter().all(|state| state.id != *id);
+        let is_silent = |id: &NodeId| self.members.iter().all(|status| status.id != id.0);
         among.iter().copied().filter(is_silent).collect()
     }
 
     /// `advice-keeps-the-only-copy`: whether `node` would recover with an empty directory.
     fn can_recover(&self, node: NodeId) -> bool {
-        self.voters_with(|state| state.is_witness_for(node)).len() >= self.witnesses()
+        self.voters_with(|status| is_witness(status, node)).len() >= self.witnesses()
     }
 
     /// Whether `node` could recover even if all nodes with damaged files stopped.
     fn has_sound_peers(&self, node: NodeId) -> bool {
-        self.voters_with(|state| state.is_witness_for(node) && state.is_damaged != Some(true)).len() >= self.witnesses()
+        self.voters_with(|status| is_witness(status, node) && !is_damaged(status)).len() >= self.witnesses()
     }
 
     /// `advice-names-every-copy`, if the directories of the silent nodes `gone` are lost.
     fn copies_without(&self, gone: &[NodeId]) -> Copies {
-        let known = self.voters.iter().chain(&self.learners).chain(heard_of(self.nodes));
-        let silent = known.filter(|id| !gone.contains(id) && states(self.nodes).all(|state| state.id != **id));
-        Copies { found: found_copies(self.nodes), silent: silent.copied().collect() }
+        let known = self.voters.iter().chain(&self.learners).copied().chain(remembered(self.nodes));
+        let silent = known.filter(|id| !gone.contains(id) && statuses(self.nodes).all(|status| status.id != id.0));
+        Copies { found: found_copies(self.nodes), silent: silent.collect() }
     }
 
     /// Whether a member with its data answers under the same id.
-    fn has_twin(&self, state: &State) -> bool {
+    fn has_twin(&self, status: &StatusView) -> bool {
         let mut members = self.members.iter();
-        members.any(|member| member.id == state.id && member.holds == Holds::Data)
+        members.any(|member| member.id == status.id && has_data(member))
     }
 
     fn old_build(&self) -> Option<Diagnosis> {
-        let version = self.members.iter().filter_map(|state| state.version).max()?;
-        let old = self.members.iter().find(|state| state.version_max.is_some_and(|newest| newest < version))?;
-        Some(Diagnosis::OldBuild { node: old.id, version })
+        let version = self.members.iter().filter_map(|status| status.protocol_version).max()?;
+        let old =
+            self.members.iter().find(|status| status.protocol_version_max.is_some_and(|newest| newest < version))?;
+        Some(Diagnosis::OldBuild { node: NodeId(old.id), version })
     }
 
     fn duplicate_id(&self) -> Option<Diagnosis> {
-        let is_second = |(node, state): &(&Node, &State)| {
+        let is_second = |(node, status): &(&Node, &StatusView)| {
             let is_first = |other: &Node| {
-                other.member == Some(state.id) && other.answer.as_ref().is_ok_and(|first| first.is_of(self.cluster))
+                other.member == Some(NodeId(status.id))
+                    && other.answer.as_ref().is_ok_and(|first| self.cluster.has(first))
             };
-            node.member.is_none() && state.is_of(self.cluster) && self.nodes.iter().any(is_first)
+            node.member.is_none() && self.cluster.has(status) && self.nodes.iter().any(is_first)
         };
-        let (_, state) = answers(self.nodes).find(|found| found.1.is_superseded || is_second(found))?;
-        Some(Diagnosis::DuplicateId { node: state.id })
+        let is_superseded = |status: &StatusView| status.voter_code == Some(VoterCode::Superseded);
+        let (_, status) = answers(self.nodes).find(|found| is_superseded(found.1) || is_second(found))?;
+        Some(Diagnosis::DuplicateId { node: NodeId(status.id) })
     }
 
     /// A founder that has not heard the end of the founding has lost nothing. It only needs a link to one that has.
     fn unfinished_founding(&self) -> Option<Diagnosis> {
         let members = || self.members.iter().copied();
-        let mut unaware = members().filter(|state| state.is_founding(self.cluster)).peekable();
+        let mut unaware = members().filter(|status| self.cluster.has_unaware_founder(status)).peekable();
         unaware.peek()?;
-        let founded = || members().filter(|state| state.is_of(self.cluster));
+        let founded = || members().filter(|status| self.cluster.has(status));
         let cut_off = unaware.find_map(|from| founded().find_map(|to| missing_link(from, to)));
         cut_off.or_else(|| self.full_disk()).or((!self.cluster.serves).then_some(Diagnosis::NoLeader))
     }
 
     fn stranded(&self) -> Option<Diagnosis> {
-        let node = self.members.iter().find(|state| state.is_stranded && state.holds == Holds::Data)?.id;
+        let node = NodeId(self.members.iter().find(|status| is_stranded(status) && has_data(status))?.id);
         Some(Diagnosis::Stranded { node, has_peers: self.has_sound_peers(node) })
     }
 
     /// Finds that so many voters have lost their data that the others are too few to recover it.
     fn lost_majority(&self) -> Option<Diagnosis> {
-        let lost = self.voters_with(|state| state.holds != Holds::Data);
+        let lost = self.voters_with(|status| !has_data(status));
         if self.voters.len() - lost.len() >= self.witnesses() {
             return None;
         }
@@ -359,12 +370,12 @@ impl<'a> Founded<'a> {
             return Some(Diagnosis::AllDataLost { copies });
         }
 
-        let has_backups = self.voters_with(|state| matches!(state.holds, Holds::Backup { .. })) == lost;
+        let has_backups = self.voters_with(|status| holds(status) == Holds::Backup) == lost;
         Some(Diagnosis::LostMajority { lost, copies, has_backups })
     }
 
     fn no_majority(&self) -> Option<Diagnosis> {
-        let intact = self.voters_with(|state| state.holds == Holds::Data).len();
+        let intact = self.voters_with(has_data).len();
         let silent = self.silent(&self.voters);
         if self.cluster.serves || silent.is_empty() || intact >= self.quorum() {
             return None;
@@ -378,8 +389,8 @@ impl<'a> Founded<'a> {
     }
 
     fn full_disk(&self) -> Option<Diagnosis> {
-        let nodes = ids(self.members.iter().copied().filter(|state| state.is_full));
-        let unable = self.voters_with(|state| state.is_full).len() + self.silent(&self.voters).len();
+        let nodes = ids(self.members.iter().copied().filter(|status| is_full(status)));
+        let unable = self.voters_with(is_full).len() + self.silent(&self.voters).len();
         let refuses_writes = self.voters.len() - unable < self.quorum();
         (!nodes.is_empty()).then_some(Diagnosis::FullDisk { nodes, refuses_writes })
     }
@@ -388,20 +399,20 @@ impl<'a> Founded<'a> {
     /// recovered. It also skips a diverged node that can recover from its peers, because the advice for that one is a
     /// restart.
     fn damage(&self) -> Option<Diagnosis> {
-        let mut damaged =
-            self.members.iter().filter(|state| state.is_damaged == Some(true) && state.holds == Holds::Data);
-        damaged.find_map(|state| {
-            let node = state.id;
-            let has_peers = self.has_sound_peers(state.id);
-            (!(state.differs && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
+        let mut damaged = self.members.iter().filter(|status| is_damaged(status) && has_data(status));
+        damaged.find_map(|status| {
+            let node = NodeId(status.id);
+            let has_peers = self.has_sound_peers(node);
+            (!(status.diverged.is_some() && has_peers)).then_some(Diagnosis::Damage { node, has_peers })
         })
     }
 
     /// Finds a member whose data differs from another's, preferably one that no longer votes.
     fn diverged(&self) -> Option<Diagnosis> {
-        let state = self.members.iter().filter(|state| state.differs).min_by_key(|state| state.votes)?;
-        let node = state.id;
-        if !state.votes && self.can_recover(node) {
+        let status =
+            self.members.iter().filter(|status| status.diverged.is_some()).min_by_key(|status| status.voter)?;
+        let node = NodeId(status.id);
+        if !status.voter && self.can_recover(node) {
             return Some(Diagnosis::Diverged { node, can_recover: true });
         }
 
@@ -412,8 +423,8 @@ impl<'a> Founded<'a> {
         }
 
         // `Diverged` advises a restart, which can lose data if files are damaged. A user without the monitor right is
-        // not told of damage (`is_damaged` is `None`), and so gets more cautious advice.
-        let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
+        // not told of damage (`damage` is `None`), and so gets more cautious advice.
+        let may_be_damaged = self.members.iter().any(|status| status.diverged.is_some() && status.damage.is_none());
         if may_be_damaged {
             return Some(Diagnosis::DivergedMaybeDamaged { node });
         }
@@ -422,35 +433,37 @@ impl<'a> Founded<'a> {
 
     /// Finds a node without a cluster that this cluster refuses: for its backup, its cluster name or its flags.
     fn misfit(&self) -> Option<Diagnosis> {
-        let others = states(self.nodes).filter(|state| !state.is_founding(self.cluster));
-        let has_backup = |state: &&State| matches!(state.holds, Holds::Backup { .. }) && self.can_recover(state.id);
+        let others = statuses(self.nodes).filter(|status| !self.cluster.has_unaware_founder(status));
+        let has_backup = |status: &&StatusView| holds(status) == Holds::Backup && self.can_recover(NodeId(status.id));
         let nodes = ids(others.filter(has_backup));
         if !nodes.is_empty() {
             return Some(Diagnosis::StrayBackup { nodes });
         }
 
-        let own = || states(self.nodes).filter(|state| state.is_of(self.cluster));
+        let own = || statuses(self.nodes).filter(|status| self.cluster.has(status));
         // A new node must have the members' read lease, and be at least as secure as they are
         // (`new-node-is-as-secure`).
-        let wrong_flag = |state: &State| {
-            own().find_map(|member| match state.lease_ms {
+        let wrong_flag = |status: &StatusView| {
+            own().find_map(|member| match status.lease_ms {
                 // The lease is acceptable: it is the same, or the node has no `--read-lease` (0) and takes the
                 // cluster's. So only TLS and users are left to check.
-                ms if ms == 0 || ms == member.lease_ms => less_secure(state, member),
-                _ => Some(Diagnosis::WrongFlag { node: state.id, flag: Flag::ReadLease { ms: member.lease_ms } }),
+                ms if ms == 0 || ms == member.lease_ms => less_secure(status, member),
+                _ => Some(Diagnosis::WrongFlag {
+                    node: NodeId(status.id),
+                    flag: Flag::ReadLease { ms: member.lease_ms },
+                }),
             })
         };
 
         let mut refused =
-            states(self.nodes).filter(|state| state.cluster.is_none() && !state.is_founding(self.cluster));
-        let name = own().find_map(|state| state.cluster_name.as_ref());
+            statuses(self.nodes).filter(|status| !status.founded && !self.cluster.has_unaware_founder(status));
+        let name = own().find_map(|status| status.cluster_name.as_ref());
         name.and_then(|name| misnamed(self.nodes, name)).or_else(|| refused.find_map(wrong_flag))
     }
 
     fn stalled(&self) -> Option<Diagnosis> {
-        let is_stalled = |state: &&&State| state.is_stalled && state.holds == Holds::Data;
-        let state = self.members.iter().find(is_stalled)?;
-        Some(Diagnosis::Stalled { node: state.id, waits_for_disk: state.waits_for_disk })
+        let status = self.members.iter().find(|status| is_stalled(status) && has_data(status))?;
+        Some(Diagnosis::Stalled { node: NodeId(status.id), waits_for_disk: status.disk_stalled })
     }
 
     /// Finds members that do not answer, and decides whether they are down or only unreachable from here.
@@ -463,7 +476,7 @@ impl<'a> Founded<'a> {
 
         // A silent member is only unreachable from here, not down, if another node is connected to it, or if the voters
         // that answer are too few to explain that the cluster serves.
-        let is_connected = |id: &NodeId| self.members.iter().any(|state| state.peers_up.contains(id));
+        let is_connected = |id: &NodeId| self.members.iter().any(|status| status.peers_up.contains(&id.0));
         if let Some(node) = nodes.iter().find(|id| is_connected(id) || !self.can_recover(**id)) {
             return Some(Diagnosis::Unreachable {
                 name: node.to_string(),
@@ -475,18 +488,19 @@ impl<'a> Founded<'a> {
     }
 
     fn recovering(&self) -> Option<Diagnosis> {
-        let nodes = ids(self.members.iter().copied().filter(|state| state.holds != Holds::Data));
+        let nodes = ids(self.members.iter().copied().filter(|status| !has_data(status)));
         (!nodes.is_empty()).then_some(Diagnosis::Recovering { nodes })
     }
 
     /// Finds a node that answers but is not a member, or a silent endpoint at which no member is expected.
     fn outsider(&self) -> Option<Diagnosis> {
-        let is_member = |state: &State| !state.is_removed && self.members.iter().any(|member| member.id == state.id);
-        if let Some((node, state)) = answers(self.nodes).find(|(_, state)| !is_member(state)) {
+        let is_member =
+            |status: &StatusView| !status.is_removed() && self.members.iter().any(|member| member.id == status.id);
+        if let Some((node, status)) = answers(self.nodes).find(|(_, status)| !is_member(status)) {
             return Some(Diagnosis::NotAMember {
-                node: state.id,
+                node: NodeId(status.id),
                 address: node.address.clone(),
-                was_member: state.cluster.is_some(),
+                was_member: status.founded,
             });
         }
 
@@ -499,30 +513,28 @@ impl<'a> Founded<'a> {
     }
 }
 
-impl State {
-    fn is_of(&self, cluster: &Cluster) -> bool {
-        self.cluster.as_ref() == Some(&cluster.id)
+impl Cluster {
+    fn has(&self, status: &StatusView) -> bool {
+        status.founded && status.cluster_id == self.id
     }
 
-    fn is_witness_for(&self, node: NodeId) -> bool {
-        self.id != node && self.holds == Holds::Data && !self.differs
-    }
-
-    fn is_founding(&self, cluster: &Cluster) -> bool {
-        self.founding.as_ref() == Some(&cluster.id)
+    /// Whether the node holds this cluster's roster, but has not heard that the founding has ended.
+    fn has_unaware_founder(&self, status: &StatusView) -> bool {
+        founding(status) == Some(&self.id)
     }
 }
 
 /// A node without TLS that this client, or a peer that requires TLS, cannot talk to.
 fn without_tls(nodes: &[Node]) -> Option<Diagnosis> {
     let at_client = |node: &&Node| node.answer.as_ref().is_err_and(NoStatus::lacks_tls);
-    let at_peer = |state: &State| {
-        let is_lacking = |id: &NodeId| states(nodes).any(|other| other.id == *id && !other.has_certificate);
-        let mut failed = state.tls_failures.iter().map(|(id, _)| id);
-        failed.find(|id| is_lacking(id) && !state.peers_up.contains(id)).map(NodeId::to_string)
+    let at_peer = |status: &StatusView| {
+        let has_no_certificate = |other: &StatusView| other.tls_mode.as_ref().is_none_or(|mode| mode == "off");
+        let is_lacking = |id: u16| statuses(nodes).any(|other| other.id == id && has_no_certificate(other));
+        let mut failed = status.tls_failures.iter().map(|failure| failure.id);
+        failed.find(|id| is_lacking(*id) && !status.peers_up.contains(id)).map(|id| NodeId(id).to_string())
     };
     let name = nodes.iter().find(at_client).map(Node::name);
-    let name = name.or_else(|| states(nodes).find_map(at_peer))?;
+    let name = name.or_else(|| statuses(nodes).find_map(at_peer))?;
     Some(Diagnosis::NoTls { name })
 }
 
@@ -540,28 +552,27 @@ fn refusal(node: &Node) -> Option<&str> {
     node.answer.as_ref().err()?.refusal()
 }
 
-fn not_connected(states: &[&State]) -> Option<Diagnosis> {
-    states.iter().find_map(|from| states.iter().find_map(|to| missing_link(from, to)))
+fn not_connected(statuses: &[&StatusView]) -> Option<Diagnosis> {
+    statuses.iter().find_map(|from| statuses.iter().find_map(|to| missing_link(from, to)))
 }
 
-fn missing_link(from: &State, to: &State) -> Option<Diagnosis> {
-    let failure = from.tls_failures.iter().find(|(id, _)| *id == to.id);
-    (to.id != from.id && !from.peers_up.contains(&to.id)).then(|| Diagnosis::NotConnected {
-        from: from.id,
-        to: to.id,
-        reason: failure.map(|(_, reason)| reason.clone()),
+fn missing_link(from: &StatusView, to: &StatusView) -> Option<Diagnosis> {
+    lacks_link(from, to.id).then(|| Diagnosis::NotConnected {
+        from: NodeId(from.id),
+        to: NodeId(to.id),
+        reason: tls_failure(from, to.id).map(String::from),
     })
 }
 
-fn answers(nodes: &[Node]) -> impl Iterator<Item = (&Node, &State)> {
+fn answers(nodes: &[Node]) -> impl Iterator<Item = (&Node, &StatusView)> {
     nodes.iter().filter_map(|node| Some((node, node.answer.as_ref().ok()?)))
 }
 
-fn states(nodes: &[Node]) -> impl Iterator<Item = &State> {
-    answers(nodes).map(|(_, state)| state)
+fn statuses(nodes: &[Node]) -> impl Iterator<Item = &StatusView> {
+    answers(nodes).map(|(_, status)| status)
 }
 
 /// Ascending, and each once: several endpoints may lead to one node.
-fn ids<'a>(states: impl Iterator<Item = &'a State>) -> Vec<NodeId> {
-    Vec::from_iter(BTreeSet::from_iter(states.map(|state| state.id)))
+fn ids<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Vec<NodeId> {
+    Vec::from_iter(BTreeSet::from_iter(statuses.map(|status| NodeId(status.id))))
 }

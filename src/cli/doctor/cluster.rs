@@ -4,6 +4,7 @@
 
 use super::{Finding, Level, space};
 use crate::cli::cache::Eviction;
+use crate::cli::diagnosis::{lacks_link, tls_failure};
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::sick_nodes::{self, SickNode};
@@ -242,10 +243,9 @@ fn state(node: &Facts) -> Vec<Finding> {
 
 fn links(node: &Facts, all: &[&Facts]) -> Vec<Finding> {
     let others = all.iter().map(|other| other.status.id);
-    let missing = others.filter(|id| *id != node.status.id && !node.status.peers_up.contains(id));
+    let missing = others.filter(|id| lacks_link(&node.status, *id));
     let findings = missing.map(|id| {
-        let failure = node.status.tls_failures.iter().find(|failure| failure.id == id);
-        let reason = failure.map(|failure| format!(": {}", failure.reason));
+        let reason = tls_failure(&node.status, id).map(|reason| format!(": {reason}"));
         let text = format!("it cannot connect to node {id}{}", reason.unwrap_or_default());
         Finding::symptom("links", text)
     });

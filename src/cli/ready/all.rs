@@ -7,7 +7,7 @@
 //! It uses only debug commands that the nodes of an older release also know. They are the ones that get upgraded.
 
 use super::node::{self, obstacle};
-use crate::cli::diagnosis::disk_reserve;
+use crate::cli::diagnosis::is_full;
 use crate::cli::{CliError, CliResult, Exit, Global};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -94,56 +94,40 @@ fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&
 fn check_space(survey: &Survey, except: &[NodeId]) -> CliResult<()> {
     let members = survey.members();
     let remaining = members.iter().filter(|node| !except.contains(node) && !survey.learners().contains(node));
-    let remaining = remaining.map(|node| Report::of(survey, *node));
+    let remaining = remaining.map(|node| status_of(survey, *node));
     let mut remaining = remaining.collect::<Result<Vec<_>, _>>().map_err(obstacle)?;
-    let voters = remaining.first().and_then(|report| report.status.voters.as_ref());
+    let voters = remaining.first().and_then(|status| status.voters.as_ref());
     let voters = voters.map_or(members, |ids| ids.iter().copied().map(NodeId).collect());
-    remaining.retain(|report| voters.contains(&report.node));
+    remaining.retain(|status| voters.contains(&NodeId(status.id)));
 
     let quorum = voters.len() / 2 + 1;
-    let with_space = remaining.iter().filter(|report| !report.is_full).count();
+    let with_space = remaining.iter().filter(|status| !is_full(status)).count();
     // With too few voters, as in a cluster of two, a restart stops the writes whatever the disks hold.
     if with_space >= quorum || remaining.len() < quorum {
         return Ok(());
     }
 
-    let has_space = |node: &&NodeId| match Report::of(survey, **node) {
-        Ok(report) => !report.is_full,
+    let has_space = |node: &&NodeId| match status_of(survey, **node) {
+        Ok(status) => !is_full(&status),
         // A node that does not answer may only be slow. It counts as having space if another voter is connected to it.
-        Err(_) => remaining.iter().any(|report| report.is_connected_to(**node)),
+        Err(_) => remaining.iter().any(|status| status.peers_up.contains(&node.0)),
     };
     let leaving = voters.iter().filter(|node| except.contains(node));
     // If the writes have stopped already, the restart makes nothing worse.
     let have_writes_stopped = with_space + leaving.filter(has_space).count() < quorum;
-    match remaining.iter().find(|report| report.is_full) {
+    match remaining.iter().find(|status| is_full(status)) {
         Some(full) if !have_writes_stopped => Err(CliError::new(
             Exit::No,
             format!(
                 "node {}: its free disk space is below --disk-reserve, so the restart would stop all writes; free space \
                  there first",
-                full.node.0
+                full.id
             ),
         )),
         _ => Ok(()),
     }
 }
 
-/// What a member says about its disk and its peers.
-struct Report {
-    node: NodeId,
-    status: StatusView,
-    is_full: bool,
-}
-
-impl Report {
-    fn of(survey: &Survey, node: NodeId) -> Result<Report, DebugError> {
-        let mut port = survey.open(node)?;
-        let status = StatusView::from_json(&port.json("status")?);
-        let is_full = status.offered_bytes() < disk_reserve(&status);
-        Ok(Report { node, status, is_full })
-    }
-
-    fn is_connected_to(&self, node: NodeId) -> bool {
-        self.status.peers_up.contains(&node.0)
-    }
+fn status_of(survey: &Survey, node: NodeId) -> Result<StatusView, DebugError> {
+    Ok(StatusView::from_json(&survey.open(node)?.json("status")?))
 }
