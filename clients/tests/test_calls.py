@@ -308,6 +308,20 @@ def test_certificate_of_a_user_is_no_endpoint(start, secure):
         assert (call("get", "k"), seen.upgrades) == (failure("not_done", "tls"), [])
 
 
+def test_node_of_another_cluster_name_is_no_endpoint(start, secure, tmp_path):
+    run(BUILT / "synod", "certs", "init", tmp_path, "--nodes", secure.members, "--cluster-name", "staging")
+    own = secure.directory / "certs/user-admin"
+    (tmp_path / "both.crt").write_text((own / "ca.crt").read_text() + (tmp_path / "node-1/ca.crt").read_text())
+    files = {"SYNOD_TLS_CA": tmp_path / "both.crt", "SYNOD_TLS_CERT": own / "tls.crt", "SYNOD_TLS_KEY": own / "tls.key"}
+    assert start(SYNOD_URLS="", SYNOD_ENDPOINTS=secure.endpoints, **files)("get", "shop/none") is None
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "node-1/tls.crt", tmp_path / "node-1/tls.key")
+    with scripted(done(), tls=context) as (url, seen):
+        call = start(SYNOD_URLS="", SYNOD_ENDPOINTS=url.removeprefix("http://"), **files)
+        assert (call("get", "k"), seen.upgrades) == (failure("not_done", "tls"), [])
+
+
 def test_secret_file_with_a_byte_order_mark(start, secure, tmp_path):
     (tmp_path / "secret").write_bytes(b"\xef\xbb\xbf" + (secure.directory / "secret").read_bytes().strip() + b"\r\n")
     files = {"SYNOD_TLS_CA": secure.directory / "certs/user-admin/ca.crt", "SYNOD_SECRET_FILE": tmp_path / "secret"}

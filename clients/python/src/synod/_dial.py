@@ -125,6 +125,9 @@ def secure(link: Link, node: Node, credentials: Credentials) -> None:
         uris = [str(name[1]) for name in names if name[0] == "URI"]
         if len(uris) != 1 or not re.fullmatch(r"synod://[^/]+/node/\d+", uris[0]):
             raise ssl.SSLCertVerificationError(0, f"its certificate is for {uris}, and not for a node")
+        if credentials.cluster_name and not uris[0].startswith(f"synod://{credentials.cluster_name}/"):
+            words = f"its certificate is for {uris[0]}, and not for the cluster {credentials.cluster_name}"
+            raise ssl.SSLCertVerificationError(0, words)
 
 
 def upgrade(link: Link, node: Node, headers: str) -> Link | SynodError:

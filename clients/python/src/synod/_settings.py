@@ -1,5 +1,6 @@
 """A client's options, with their defaults from the environment."""
 
+import base64
 import contextlib
 import inspect
 import math
@@ -46,6 +47,8 @@ class Credentials:
     tls: ssl.SSLContext | None
     checks_identity: bool = False
     """The certificate must be a node's, instead of listing the host."""
+    cluster_name: str = ""
+    """The name in the client's own certificate, which the node's must have too. It is empty without one."""
 
 
 class Settings:
@@ -124,8 +127,10 @@ class Settings:
             return Credentials(headers, self._tls)
 
         context = load_tls(*self._tls_files)
-        context.check_hostname = not self._uses_endpoints
-        return Credentials(headers, context, checks_identity=self._uses_endpoints)
+        if not self._uses_endpoints:
+            return Credentials(headers, context)
+        context.check_hostname = False
+        return Credentials(headers, context, checks_identity=True, cluster_name=cluster_name_in(self._tls_files[1]))
 
 
 def pin_of(pin: str | None) -> str:
@@ -152,6 +157,17 @@ def file_of(variable: str) -> Path | None:
     """The path is absolute, because the program may change its directory before the file is read again."""
     name = os.environ.get(variable)
     return Path(name).absolute() if name else None
+
+
+def cluster_name_in(certificate: Path | None) -> str:
+    """The module `ssl` decodes only a peer's certificate, but the encoding has the URI as plain bytes."""
+    if certificate is None:
+        return ""
+    if not certificate.is_file():  # a pipe has been read already
+        raise ValueError(f"with SYNOD_ENDPOINTS, SYNOD_TLS_CERT={certificate} must be a regular file")
+    first = re.search(rb"CERTIFICATE-----(.*?)-----END", certificate.read_bytes(), re.DOTALL)
+    name = first and re.search(rb"synod://([^/]+)/", base64.b64decode(first[1]))
+    return name[1].decode(errors="replace") if name else ""
 
 
 def load_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
