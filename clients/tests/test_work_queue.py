@@ -1,16 +1,27 @@
 """The workers of the recipe for a queue line up, so more workers do not make a job cost more."""
 
 import contextlib
+import os
+import signal
 import socket
 import subprocess
 import sys
 from collections import Counter
 
-from harness import ENVIRONMENT, ROOT, Cluster, Link, wait_for
+import pytest
+from harness import BUILT, ENVIRONMENT, ROOT, Cluster, Link, wait_for
 from scripted import CALL, call_of
 
 WORKERS = 8
 JOBS = 80
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """The names of the recipe's keys are fixed, so each test needs a node of its own."""
+    with Cluster(tmp_path, size=1) as cluster:
+        cluster.start_all()
+        yield cluster
 
 
 class CountingLink(Link):
@@ -58,3 +69,19 @@ def test_job_costs_at_most_ten_requests(cluster):
     # Guards and renewals depend only on how long the machine takes.
     by_time = calls["GET", "/v1/holds/"] + calls["POST", "/v1/renewals"]
     assert calls.total() - by_time <= 10 * JOBS, calls
+
+
+def test_shell_worker_waits_for_the_line(cluster):
+    """The head of the line may have listed the job. If that ended now, the head would lock it and run it again."""
+    cluster.write({"op": "put", "key": "lock/jobs/line", "value": ""}, {"op": "put", "key": "jobs/0", "value": "text"})
+    env = ENVIRONMENT | {"SYNOD_ENDPOINTS": cluster.endpoints, "PATH": f"{BUILT}:{os.environ['PATH']}"}
+    command = ["sh", ROOT / "examples/recipes/work.sh"]
+    with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, process_group=0) as worker:
+        try:
+            wait_for("it waits or is done", lambda: cluster.read("lock-queue/jobs/line/") or not cluster.read("jobs/0"))
+            assert "jobs/0" in cluster.read("jobs/0") and "lock/jobs/0" in cluster.read("lock/jobs/0")
+
+            cluster.write({"op": "delete", "key": "lock/jobs/line"})
+            wait_for("the job is done", lambda: not cluster.read("jobs/0"))
+        finally:
+            os.killpg(worker.pid, signal.SIGTERM)
