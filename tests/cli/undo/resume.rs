@@ -84,7 +84,7 @@ fn killed_undo_is_finished_without_its_source() {
     site.restart_from_snapshot();
 
     // Without a history, nothing shows that a transaction which was sent has not run.
-    let resumed = site.run(&finishing_command(&killed));
+    let resumed = site.run(&format!("{} --yes", finishing_command(&killed)));
     if resumed.code != Some(0) {
         resumed.shows(4, "an earlier run may have restored it");
         site.run(&format!("{} --force", finishing_command(&killed))).ok();
@@ -139,6 +139,25 @@ fn token_that_another_undo_has_restored_is_not_restored_twice() {
     let resumed = site.run(&format!("{} --partial", finishing_command(&undo))).reports(1, "cannot be restored");
     assert_eq!(actions(&resumed.stdout), ["skip taken", "skip token"]);
     assert_eq!([site.count("job:"), site.count("token")], [1_500, 0]);
+}
+
+#[test]
+fn resume_without_history_revives_no_token_unasked() {
+    let mut site = Site::start(&[]);
+    site.fill("job:", 1_500, 1);
+    site.write(&["MSET taken 1 token 1", "FLUSHALL"]);
+    let mut other = Redis::connect(site.cluster.redis_address(1));
+    let undo = site.undo_beside("--flush", move || other.must("SET taken 2"));
+    let resume = format!("{} --partial", finishing_command(&undo));
+
+    site.run("synod undo --flush --key token; synod del token").reports(0, "changed 1 key");
+    site.restart_from_snapshot();
+    let revision = site.revision();
+    site.run(&resume).reports(4, "add --yes");
+    assert_eq!([site.revision(), site.count("token")], [revision, 0]);
+
+    site.run(&format!("{resume} --yes")).reports(1, "1 key cannot be restored");
+    assert_eq!(site.count("job:"), 1_500);
 }
 
 #[test]

@@ -65,7 +65,8 @@ pub(in crate::cli) struct UndoArgs {
     /// Show what would be done, and change nothing
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// With --to and a revision or date, do not ask for confirmation
+    /// With --to and a revision or date, do not ask for confirmation. With --resume, go on although the history cannot
+    /// show whether another undo has restored the keys
     #[arg(long)]
     pub(super) yes: bool,
     /// Finish an undo that has stopped, from the file that it has named

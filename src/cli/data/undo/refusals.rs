@@ -272,6 +272,14 @@ pub(super) fn of_unsaved_journal(error: io::Error) -> CliError {
     CliError::not_done(format!("nothing was changed, because {why}; set TMPDIR to another directory"))
 }
 
+/// For a `--resume` whose pending keys may have been restored and used up. The undo stays unfinished.
+pub(super) fn of_lost_history() -> CliError {
+    let words = "this run has changed nothing, because the nodes' history no longer reaches back to the stop. If another undo \
+                 has restored some of the remaining keys since, their used tokens and finished jobs would return. If there \
+                 was no such undo, add --yes";
+    CliError::new(Exit::Unknown, words)
+}
+
 /// Checks for `--resume` that the cluster has the history for which a journal was made.
 pub(super) fn check_journal(client: &mut Client, path: &Path, cluster_id: u64, revision: u64) -> Result<(), UndoError> {
     if client.revision()? < revision || client.cluster_id() != ClusterId::new(cluster_id) {

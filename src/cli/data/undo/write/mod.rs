@@ -88,6 +88,12 @@ pub(super) fn resume(context: &mut Context<'_>, path: &Path) -> Result<Exit, Und
         Err(error) => return Err(error.into()),
     };
 
+    // A key that was written and deleted again meets the condition of its pending write.
+    let is_accepted = context.args.yes || context.args.force || journal.head.is_forced;
+    if matches!(earlier, EarlierRun::Unknown) && journal.count(WriteState::Pending) > 0 && !is_accepted {
+        return Err(refusals::of_lost_history().into());
+    }
+
     if is_part {
         print_error("this undo takes back only a part, as its first run has said");
     }
