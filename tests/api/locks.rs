@@ -80,6 +80,31 @@ pub(super) fn seats(api: &mut Api<'_>) {
 }
 
 #[test]
+fn lease_of_a_seat_needs_the_exact_prefix() {
+    let cluster = start_cluster(1, &super::FLAGS[..2]);
+    let document = Document::new();
+    let api = &mut Api::connect(cluster.api_address(1), &document);
+    let lease = api.post("/v1/leases", &[], &json!({ "ttl_ms": 600_000, "prefix": "lock/job/db1/" })).ok()["id"].take();
+
+    assert_eq!(api.post(JOB, &[], &json!({ "lease": lease, "holders": 2 })).error(), "400 bad_request");
+    assert_eq!(api.post(JOB, &[], &json!({ "lease": lease })).ok()["held"], true);
+}
+
+#[test]
+fn lagging_node_renews_no_seat_by_its_lease() {
+    let mut cluster = start_cluster(3, &[&super::FLAGS[..2], &["--allow-faults"]].concat());
+    let document = Document::new();
+    let leader = cluster.wait_for_leader();
+    let follower = leader % 3 + 1;
+    let [mut current, mut lagging] = [leader, follower].map(|node| Api::connect(cluster.api_address(node), &document));
+    let lease = grant(&mut lagging, 600_000);
+    cluster.ask(follower, &format!("fault delay {leader} 200ms 2m")).expect("it runs");
+
+    assert_eq!(current.post(JOB, &[], &json!({ "lease": lease, "holders": 2 })).ok()["held"], true);
+    assert_eq!(lagging.put(&format!("/v1/leases/{lease}"), "").error(), "400 bad_request");
+}
+
+#[test]
 fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
     let mut cluster = start_cluster(3, &super::FLAGS[..2]);
     let document = Document::new();

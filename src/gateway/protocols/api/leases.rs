@@ -6,12 +6,15 @@ use super::holds::Hold;
 use super::idempotency::Idempotency;
 use super::json::{self, Object, bytes_field};
 use super::list::limit_of;
-use super::locks::has_seat;
 use super::response::{ApiError, Response};
 use crate::access::Right;
 use bytes::Bytes;
 use serde::Deserialize;
-use synod_proto::kv::{Action, ActionAnswer, ActionError, Done, LeaseInfo, LeaseQuery, Range, Txn};
+use std::mem;
+use std::time::Duration;
+use synod_client::lock::{PREFIX, Seats, key_of, seat_range};
+use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Answer, Condition, Done, LeaseInfo, LeaseQuery, Range, Txn};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -21,7 +24,7 @@ struct GrantBody {
     prefix_base64: Option<String>,
 }
 
-/// A write with one action on a lease.
+/// A grant or a revocation.
 #[derive(Debug)]
 struct Change {
     /// `None`: a grant, until its body has arrived.
@@ -35,9 +38,7 @@ pub(super) fn grant(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
 }
 
 pub(super) fn keep_alive(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    let lease = id_of(arguments)?;
-    let action = Some(Action::KeepAlive { lease });
-    Ok(Box::new(Change { action, shows_hold: false }))
+    Ok(Box::new(Renewal { lease: id_of(arguments)?, stage: Stage::Renews }))
 }
 
 pub(super) fn revoke(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
@@ -69,16 +70,6 @@ fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError>
 impl Call for Change {
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let action = self.action.take().map_or_else(|| new_lease(&body, facts), Ok)?;
-        // `gate-outlives-seats`: this renewal would leave out the gate.
-        if let Action::KeepAlive { lease } = &action
-            && facts.context.authorize(Right::Write(lease)).is_ok()
-            && has_seat(lease, facts.machine.state())
-        {
-            return Err(ApiError::bad_request(
-                "this lease holds a seat of a lock, so renew it with PUT /v1/holds/HOLD",
-            ));
-        }
-
         self.action = Some(action.clone());
         Ok(CallStep::txn(Txn::of(action)))
     }
@@ -87,7 +78,6 @@ impl Call for Change {
         let revision = done.revision;
         let (lease, name, number) = match (&self.action, action_of(done)?) {
             (Some(Action::Grant { lease, ttl_ms }), _) => (lease, "ttl_ms", *ttl_ms),
-            (Some(Action::KeepAlive { lease }), ActionAnswer::Number(ttl_ms)) => (lease, "ttl_ms", ttl_ms as u64),
             (Some(Action::Revoke { lease }), ActionAnswer::Number(keys)) => (lease, "key_count", keys as u64),
             _ => return Err(ApiError::unexpected()),
         };
@@ -104,6 +94,80 @@ impl Call for Change {
             Some(Action::Grant { .. }) => response.created(),
             _ => response,
         }))
+    }
+}
+
+/// A keep-alive. `gate-outlives-seats`: It refuses the lease of a seat, because it would leave out the gate.
+///
+/// This node may lag, so the cluster decides whether the lock has a gate. A lock without one costs no further operation.
+#[derive(Debug)]
+struct Renewal {
+    lease: Bytes,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The transaction renews the lease unless its lock has a gate. The seats of that lock are in this range.
+    RenewsWithoutGate(Range),
+    /// The read lists the lease's keys from the first of these seats on.
+    LooksForSeat(Range),
+    Renews,
+}
+
+impl Renewal {
+    /// The name of the lock, if the id is `lock/NAME/…`.
+    fn lock_name(&self) -> Option<&[u8]> {
+        let rest = self.lease.strip_prefix(PREFIX.as_bytes())?;
+        Some(&rest[..rest.iter().rposition(|byte| *byte == b'/')?])
+    }
+
+    fn action(&self) -> Action {
+        Action::keep_alive(self.lease.clone())
+    }
+}
+
+impl Call for Renewal {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
+        if let Some(name) = self.lock_name() {
+            let gate = Seats::new(key_of(name), 0, Duration::ZERO).renew_gate().key().clone();
+            let seats = seat_range(name);
+            // A user without the right to the gate has taken no seat, and neither has an id that leaves no space for one.
+            if seats.start.len() < KEY_BYTES_MAX && facts.context.authorize(Right::Write(&key_of(name))).is_ok() {
+                self.stage = Stage::RenewsWithoutGate(seats);
+                return Ok(CallStep::txn(Txn::when([Condition::lease(gate)]).otherwise([self.action()])));
+            }
+        }
+        Ok(CallStep::txn(Txn::of(self.action())))
+    }
+
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
+        let answer = match (mem::replace(&mut self.stage, Stage::Renews), done.answer) {
+            (Stage::RenewsWithoutGate(seats), Answer::Txn(answer)) if answer.held => {
+                let query = LeaseQuery::Keys { lease: self.lease.clone(), start: seats.start.clone() };
+                self.stage = Stage::LooksForSeat(seats);
+                return Ok(CallStep::read(query.into(), Freshness::Linearizable));
+            }
+            (Stage::LooksForSeat(seats), Answer::Page(page)) => {
+                if page.entries.first().is_some_and(|entry| seats.contains(&entry.key)) {
+                    let message = "this lease holds a seat of a lock, so renew it with PUT /v1/holds/HOLD";
+                    return Err(ApiError::bad_request(message));
+                }
+                return Ok(CallStep::txn(Txn::of(self.action())));
+            }
+            (_, Answer::Txn(mut answer)) => answer.answers.pop(),
+            _ => None,
+        };
+
+        match answer {
+            Some(ActionAnswer::Number(ttl_ms)) => Ok(CallStep::Respond(Response::json(|object| {
+                object.bytes("id", &self.lease);
+                object.value("ttl_ms", &ttl_ms.unsigned_abs());
+                object.value("revision", &done.revision);
+            }))),
+            Some(ActionAnswer::Failed(error)) => Err(ApiError::of_action(error).at(done.revision)),
+            _ => Err(ApiError::unexpected()),
+        }
     }
 }
 

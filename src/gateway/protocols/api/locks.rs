@@ -13,9 +13,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};
-use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, holders_in, key_of, seat_key};
+use synod_client::lock::{HOLDERS_MAX, PREFIX, QUEUE_PREFIX, Shortlist, TTL_MIN, holders_in, key_of};
 use synod_client::{Cause, End, Failure, lease};
-use synod_engine::kv::State;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Answer, KeyChange, Txn};
@@ -103,25 +102,6 @@ fn claim_id(lease: &[u8]) -> u64 {
     hash(&[lease]) as u64
 }
 
-/// Whether this node's state shows a seat that a request has taken with this lease, whose id is `lock/NAME/…`.
-pub(super) fn has_seat(lease: &[u8], state: &State) -> bool {
-    let Some(rest) = lease.strip_prefix(PREFIX.as_bytes()) else { return false };
-    let Some(slash) = rest.iter().rposition(|byte| *byte == b'/') else { return false };
-    let name = &rest[..slash];
-
-    // A user can put any value under these keys, but a claim writes only short ones.
-    let value_of = |key: Bytes| {
-        let is_short = state.value_bytes(&key) <= 2 * HOLDER_BYTES_MAX;
-        if is_short { Some(state.read(&key).ok()??.value) } else { None }
-    };
-    let Some(holders @ 2..=HOLDERS_MAX) = value_of(key_of(name)).and_then(|gate| holders_in(&gate)) else {
-        return false;
-    };
-
-    let claim = Claim::with_holders(key_of(name), holders, "", claim_id(lease), TTL_MIN);
-    (1..=holders).filter_map(|seat| value_of(seat_key(name, seat))).any(|value| claim.is_own(&value))
-}
-
 /// Reads the body of a request for the lock with this key.
 pub(super) fn parse(key: &[u8], body: &[u8], is_on_channel: bool) -> Result<Wanted, ApiError> {
     let body: LockBody = json::read(body)?;
@@ -141,6 +121,12 @@ pub(super) fn parse(key: &[u8], body: &[u8], is_on_channel: bool) -> Result<Want
     let holders = body.holders.unwrap_or(1);
     if !(1..=HOLDERS_MAX).contains(&holders) {
         return Err(ApiError::bad_request(format!("holders must be 1 to {HOLDERS_MAX}")));
+    }
+    // A renewal finds the lock of a seat by the last slash of its lease.
+    if holders > 1 && lease[key.len() + 1..].contains(&b'/') {
+        let prefix = String::from_utf8_lossy(key);
+        let message = format!("with several holders, the lease can have no further slash after {prefix}/");
+        return Err(ApiError::bad_request(message));
     }
 
     let wait = check_wait(body.wait_ms, is_on_channel)?;
