@@ -79,6 +79,30 @@ pub(super) fn seats(api: &mut Api<'_>) {
     assert_eq!(api.get("/v1/keys?prefix=lock&count_only").ok()["count"], 0);
 }
 
+pub(super) fn fenced_writes(api: &mut Api<'_>) {
+    let take = |api: &mut Api<'_>| {
+        let lease = grant(api, 600_000);
+        let token = api.post(JOB, &[], &json!({ "lease": lease })).ok()["token"].take();
+        (lease, format!("/v1/keys/state?lock=job&token={token}"))
+    };
+    let (lease, former) = take(api);
+    api.put(&former, "first").ok();
+    revoke(api, &lease);
+    assert_eq!(api.put(&former, "late").error(), "412 precondition_failed");
+
+    let (lease, current) = take(api);
+    api.put(&current, "second").ok();
+    assert_eq!(api.put(&former, "late").error(), "412 precondition_failed");
+    assert_eq!(api.send(&format!("DELETE {former}"), &[], "").error(), "412 precondition_failed");
+    for query in ["lock=job", "token=1", "lock=free&token=0", "lock=job&token=", "lock=&token=1"] {
+        assert_eq!(api.put(&format!("/v1/keys/state?{query}"), "").error(), "400 bad_request", "{query}");
+    }
+    assert_eq!(api.get(&former).ok()["value"], "second");
+
+    api.send(&format!("DELETE {current}"), &[], "").ok();
+    revoke(api, &lease);
+}
+
 #[test]
 fn lease_of_a_seat_needs_the_exact_prefix() {
     let cluster = start_cluster(1, &super::FLAGS[..2]);

@@ -48,6 +48,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     whole_prefixes(api, connect);
     locks::at_one_node(api);
     locks::seats(api);
+    locks::fenced_writes(api);
     let members = cluster.synod(["--output", "json", "members"]).run().json();
     assert_eq!(api.get("/v1/members").ok()["members"], members["members"]);
     let absolute = http_get(cluster.debug_address(1), "http://localhost/v1/keys/color?raw", "localhost");

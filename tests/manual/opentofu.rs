@@ -100,6 +100,33 @@ fn state_outlasts_the_leader_and_can_be_rewound() {
 
 #[test]
 #[ignore = "needs OpenTofu: make test-opentofu"]
+fn run_that_has_lost_its_lock_writes_no_state() {
+    let mut project = Project::new();
+    project.shell("sh tofu.sh init -backend-config=secret.hcl").run().ok();
+    let mut apply = Process::spawn(&mut project.shell("sh tofu.sh apply -auto-approve -var servers=1"));
+    let creating = project.directory.path().join("creating");
+    project.secured.cluster.wait_for("OpenTofu creates a server", |_| creating.exists());
+
+    // `synod lock` stops the run, which then tries to save its state.
+    project.shell("synod del lock/state/prod").run().ok();
+    assert!(!apply.0.wait().expect("it ends").success());
+    assert_eq!(project.shell("synod list state/ --count").run().ok().stdout, "0\n");
+    assert!(project.directory.path().join("errored.tfstate").exists());
+}
+
+#[test]
+#[ignore = "needs OpenTofu: make test-opentofu"]
+fn saved_plan_is_applied_under_a_later_token() {
+    let project = Project::new();
+    fs::write(project.directory.path().join("go"), "").expect("written");
+    project.shell("sh tofu.sh init -backend-config=secret.hcl").run().ok();
+    project.shell("sh tofu.sh plan -out saved -var servers=1").run().ok();
+    project.shell("sh tofu.sh apply saved").run().ok();
+    assert_eq!(project.servers(), 1);
+}
+
+#[test]
+#[ignore = "needs OpenTofu: make test-opentofu"]
 fn state_is_pushed_after_its_node_has_failed() {
     let mut project = Project::new();
     project.node = project.secured.cluster.wait_for_leader();

@@ -8,6 +8,7 @@ use super::lean;
 use super::response::{ApiError, Response};
 use super::txn::Expiry;
 use bytes::Bytes;
+use synod_client::lock;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{
     Action, ActionAnswer, Answer, Condition, Details, Done, Op, Query, Range, RangeContent, Test, Ttl, Txn, TypedValue,
@@ -255,7 +256,7 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
     write(arguments, None)
 }
 
-/// The call for a PUT, or for a DELETE if `expiry` is `None`. `If-Match` and `If-None-Match` become its conditions.
+/// The call for a PUT, or for a DELETE if `expiry` is `None`. `If-Match`, `If-None-Match` and a fence become its conditions.
 fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Call>, ApiError> {
     let key = key_of(arguments)?;
     let [if_match, if_none_match] = Tags::of(arguments)?;
@@ -286,7 +287,8 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
     };
 
     let condition = |test| Condition { key: key.clone(), test };
-    let conditions = matches.into_iter().chain(is_absent).chain(has_version).map(condition).collect();
+    let conditions = matches.into_iter().chain(is_absent).chain(has_version).map(condition);
+    let conditions = conditions.chain(fence_of(arguments)?).collect();
     Ok(Box::new(Write {
         key,
         conditions,
@@ -295,6 +297,18 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
         value: Bytes::new(),
         is_on_channel: arguments.is_on_channel,
     }))
+}
+
+/// The condition that the lock in `lock` still has the fencing token in `token`. A GET ignores both parameters, so that a program
+/// can read and write at a single URL.
+fn fence_of(arguments: &Arguments<'_>) -> Result<Option<Condition>, ApiError> {
+    match (arguments.bytes("lock"), arguments.number("token")?) {
+        (None, None) => Ok(None),
+        (Some(name), Some(token)) if !name.is_empty() && (1..=1 << 62).contains(&token) => {
+            Ok(Some(Condition { key: lock::key_of(name), test: Test::Version(token) }))
+        }
+        _ => Err(ApiError::bad_request("a fenced write needs a lock's name in lock, and its fencing token in token")),
+    }
 }
 
 impl Write {

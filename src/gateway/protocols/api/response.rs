@@ -353,7 +353,8 @@ impl ApiError {
     }
 
     pub(super) fn precondition_failed() -> ApiError {
-        let message = "the key does not meet the condition in If-Match, If-None-Match or if_version";
+        let message =
+            "the key does not meet the condition in If-Match, If-None-Match or if_version, or the lock is lost";
         ApiError::new("412 Precondition Failed", "precondition_failed", message)
     }
 

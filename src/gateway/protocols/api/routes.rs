@@ -42,11 +42,16 @@ pub(super) enum Content {
 
 /// The most frequent requests come first.
 pub(super) const ROUTES: &[Route] = &[
-    Route::new("GET", "/v1/keys/{key}", &["raw", "stale", "at"], keys::get).conditional(),
-    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease", "if_version", "raw"], keys::put)
-        .conditional()
-        .with(Content::Value),
-    Route::new("DELETE", "/v1/keys/{key}", &["if_version", "raw"], keys::delete).conditional(),
+    Route::new("GET", "/v1/keys/{key}", &["raw", "stale", "at", "lock", "token"], keys::get).conditional(),
+    Route::new(
+        "PUT",
+        "/v1/keys/{key}",
+        &["ttl_ms", "keep_ttl", "lease", "if_version", "raw", "lock", "token"],
+        keys::put,
+    )
+    .conditional()
+    .with(Content::Value),
+    Route::new("DELETE", "/v1/keys/{key}", &["if_version", "raw", "lock", "token"], keys::delete).conditional(),
     Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
     Route::new("POST", "/v1/txn", &["valid_ms"], txn::txn).with(Content::Json),
     Route::new("GET", "/v1/watch", &["key", "prefix", "after", "initial", "keys_only", "prev"], watch::watch),
