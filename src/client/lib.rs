@@ -61,7 +61,8 @@
 //! 2. [`machine`], with `operation` (one operation and its attempts), `writes` (sequence numbers), `links` (which node
 //!    to ask), `discovery` (the member list), `binding` and `census` (which cluster) and [`backoff`].
 //! 3. [`pool`], with `connection` and `channel` (a socket, with or without TLS).
-//! 4. [`tasks`] and [`lock`]: scans and locks, built from single operations.
+//! 4. [`tasks`] and [`lock`]: scans and locks, built from single operations. `holding` waits for locks and renews them
+//!    for both clients.
 //! 5. `tls`, which nodes use too. `probe` and `source` fetch a node's status and snapshots for administration tools.
 //!    `status` is its type, which nodes fill.
 //!
@@ -81,6 +82,7 @@ mod connection;
 #[cfg(feature = "tools")]
 mod dial;
 mod discovery;
+mod holding;
 mod io;
 mod keepalive;
 pub mod lease;

@@ -5,10 +5,11 @@
 //! further connection could take a node's last place, which the renewals need after a failover.
 
 use super::jobs::Jobs;
-use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, closed, now};
+use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, closed};
 use super::signal::Signal;
-use super::watch::{Backlog, Watcher};
+use super::watch::Backlog;
 use super::{CALLS_MAX, Error};
+use crate::holding::{Watcher, now};
 use crate::options::{CLOSE_TIMEOUT, FOREVER, with_own_ids};
 use crate::outcome::{Cause, End, Failure};
 use crate::{ClientMachine, Completion, Options, Pool, Security, calls};

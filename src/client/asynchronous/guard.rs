@@ -5,29 +5,25 @@
 //! and the keeper cleans up after both.
 
 use super::jobs::Job;
-use super::lookout::Lookout;
-use super::mailbox::{Command, Mailbox, Reply, closed, now};
+use super::mailbox::{Command, Mailbox, Reply, closed};
 use super::signal::Signal;
+use super::watch::Subscription;
 use super::{Client, Error};
-use crate::lease::{Renewal, notice, was_there};
-use crate::lock::hold::Hold;
-use crate::options::LEAVE_TIMEOUT;
-use crate::{Cause, End, Failure, calls};
+use crate::holding::{News, Renewed, Runner, SLEEP_MAX, Watcher, now};
+use crate::lease::{Renewal, notice};
+use crate::{Cause, End, Failure, WriteId};
 use std::future::poll_fn;
+use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::kv::Range;
 use synod_proto::wire::RequestOp;
-
-/// Longest wait without a look at the clock. The thread's timers do not count while the machine is suspended.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// What guard and keeper share.
 #[derive(Debug, Default)]
 struct State {
-    /// `None`: not acquired yet.
-    renewal: Option<Renewal>,
     /// Why the work must end.
     loss: Option<Failure>,
     /// The program no longer wants it.
@@ -48,9 +44,10 @@ pub(super) struct Guard {
 
 /// The thread's side. `T`: the result of the acquisition.
 pub(super) struct Keeper<T> {
-    pub(super) mailbox: Arc<Mailbox>,
+    mailbox: Arc<Mailbox>,
     state: Signal<State>,
     acquired: Signal<Option<Result<T, Error>>>,
+    watch: Option<Subscription>,
 }
 
 impl Guard {
@@ -66,17 +63,10 @@ impl Guard {
             mailbox: mailbox.clone(),
             state: guard.state.clone(),
             acquired: acquired.clone(),
+            watch: None,
         })));
         mailbox.spawn(job).map_err(Error::NotDone)?;
         Ok((guard, acquired.wait(Option::take).await?))
-    }
-
-    pub(super) fn time_left(&self) -> Duration {
-        if !self.client.mailbox().is_own() {
-            return Duration::ZERO;
-        }
-        let left = |state: &mut State| Some(state.renewal.as_ref()?.time_left(now()));
-        self.state.with(left).unwrap_or_default()
     }
 
     pub(super) fn lost(&self) -> impl Future<Output = Failure> + Send + use<> {
@@ -123,7 +113,7 @@ impl<T> Keeper<T> {
     }
 
     /// Runs an operation ahead of the program's calls, with the timeout of the options or a shorter one.
-    pub(super) async fn run(&self, op: RequestOp, timeout: Duration) -> End {
+    pub(super) async fn call(&self, op: RequestOp, timeout: Duration) -> End {
         let reply = Reply::new(None);
         let timeout = timeout.min(self.mailbox.timeout);
         let command = |token| Command::Run { token, op, timeout, reply: reply.clone() };
@@ -139,15 +129,81 @@ impl<T> Keeper<T> {
         }
     }
 
-    /// Waits for `event`, and returns its result. Returns `None` if `until` has come, a second has passed
-    /// (`SLEEP_MAX`), or the keeper must stop.
-    pub(super) async fn wait<R>(&self, until: Time, mut event: impl FnMut(&Context<'_>) -> Poll<R>) -> Option<R> {
+    /// Reports that the lock or lease is acquired, and renews it until the guard is dropped. Then it sends
+    /// `last_request` to end it, unless the guard has supplied another request.
+    pub(super) async fn keep(mut self, acquired: T, renewed: &Renewed, last_request: RequestOp) {
+        // The guard must see a loss as soon as it has the lock or lease.
+        self.tell_loss(renewed);
+        self.report(Ok(acquired));
+
+        renewed.keep(&mut self).await;
+        self.tell_loss(renewed);
+        while !self.must_stop() {
+            self.wait(now() + SLEEP_MAX).await;
+        }
+
+        // If the client is closed under a guard, the work may still run. So the lock is left to expire.
+        let given_up = |state: &mut State| state.is_given_up.then(|| state.last_request.take());
+        if let Some(request) = self.state.with(given_up) {
+            self.lose(Failure { detail: "this program has released it".into(), ..renewed.loss() });
+            let ended = renewed.end(&mut self, request.unwrap_or(last_request)).await;
+            self.state.update(|state| state.ended = Some(ended));
+        }
+    }
+
+    /// Tells the program if its work must end.
+    fn tell_loss(&self, renewed: &Renewed) {
+        if renewed.must_end_within().is_some() {
+            self.lose(renewed.loss());
+        }
+    }
+
+    fn lose(&self, failure: Failure) {
+        self.state.update(|state| _ = state.loss.get_or_insert(failure));
+    }
+}
+
+impl<T> Runner for Keeper<T> {
+    /// A lock that is released within this time costs no watch.
+    const WATCH_AFTER: Duration = Duration::from_millis(100);
+
+    /// The renewals end when the program must be told of the loss.
+    fn time_to_renew(renewal: &Renewal, now: Time) -> Duration {
+        renewal.time_left(now).saturating_sub(notice(renewal.ttl()))
+    }
+
+    async fn run(&mut self, op: RequestOp, timeout: Duration) -> io::Result<End> {
+        Ok(self.call(op, timeout).await)
+    }
+
+    fn unknown_write(&self) -> Option<WriteId> {
+        None // the driver has named it
+    }
+
+    fn watch(&mut self, watcher: Watcher, range: Range, after: u64) -> io::Result<()> {
+        self.watch = Some(Subscription::new(self.mailbox.clone(), watcher, range, after));
+        Ok(())
+    }
+
+    fn unwatch(&mut self) {
+        self.watch = None;
+    }
+
+    async fn wait(&mut self, until: Time) -> News {
         let at = until.min(now() + SLEEP_MAX);
         let mut has_timer = false;
         poll_fn(|context| {
             let given_up = self.state.poll(context, |state| state.is_given_up.then_some(()));
             if given_up.is_ready() || self.mailbox.is_closing() || now() >= at {
-                return Poll::Ready(None);
+                return Poll::Ready(News::Nothing);
+            }
+            if let Some(watch) = &mut self.watch
+                && let Poll::Ready(next) = watch.poll_next(context)
+            {
+                return Poll::Ready(match next {
+                    Some(Ok(change)) => News::Changes(vec![change]),
+                    Some(Err(_)) | None => News::WatchEnded,
+                });
             }
 
             if !has_timer {
@@ -157,92 +213,13 @@ impl<T> Keeper<T> {
                 // thread.
                 let _ = self.mailbox.command(|token| Command::WakeAt { at, token, waker });
             }
-            event(context).map(Some)
+            Poll::Pending
         })
         .await
     }
 
-    /// Reports that the lock or lease is acquired, and renews it until the guard is dropped. Then it sends
-    /// `last_request` to end it, unless the guard has supplied another request. `hold`: the lock, if it is one.
-    pub(super) async fn keep(
-        self,
-        acquired: T,
-        mut renewal: Renewal,
-        last_request: RequestOp,
-        loss_of: fn(&Renewal) -> Failure,
-        hold: Option<&Hold>,
-    ) {
-        let mut acquired = Some(acquired);
-        let mut lookout = hold.map(Lookout::new);
-        loop {
-            let is_lost = renewal.must_end_within(now()).is_some();
-            self.state.with(|state| state.renewal = Some(renewal.clone()));
-            if is_lost {
-                self.lose(loss_of(&renewal));
-            }
-            // Report success only now, in the first iteration, so that the guard already sees the renewal and any loss.
-            if let Some(acquired) = acquired.take() {
-                self.report(Ok(acquired));
-            }
-            if self.must_stop() {
-                break;
-            }
-
-            // Neither a sleep nor a renewal may last beyond `lost_at`, when the program must be told of the loss.
-            let sent = now();
-            let lost_at = renewal.until() - notice(renewal.ttl());
-            if is_lost {
-                // A lost lock or lease is not renewed any more. The keeper only waits until it must stop.
-                lookout = None;
-                self.sleep(sent + SLEEP_MAX).await;
-            } else if sent < renewal.renew_at() {
-                let until = renewal.renew_at().min(lost_at);
-                match &mut lookout {
-                    Some(lookout) => self.watch(lookout, &mut renewal, until).await,
-                    None => self.sleep(until).await,
-                }
-            } else {
-                let end = self.run(renewal.request(), lost_at.since(sent)).await;
-                renewal.on_answer(sent, now(), end);
-            }
-        }
-
-        // If the client is closed under a guard, the work may still run. So the lock is left to expire.
-        let given_up = |state: &mut State| state.is_given_up.then(|| state.last_request.take());
-        if let Some(request) = self.state.with(given_up) {
-            self.lose(Failure { detail: "this program has released it".into(), ..loss_of(&renewal) });
-            let ended = self.end(&renewal, request.unwrap_or(last_request)).await;
-            if let (Ok(_), Some(clean_up)) = (&ended, hold.and_then(Hold::clean_up)) {
-                self.run(clean_up, LEAVE_TIMEOUT).await;
-            }
-            self.state.update(|state| state.ended = Some(ended));
-        }
-    }
-
-    async fn sleep(&self, until: Time) {
-        self.wait(until, |_| Poll::<()>::Pending).await;
-    }
-
-    /// Waits for the news that the lock is gone, at most until `until`.
-    async fn watch(&self, lookout: &mut Lookout<'_>, renewal: &mut Renewal, until: Time) {
-        let until = lookout.open(&self.mailbox, renewal).map_or(until, |opens_at| opens_at.min(until));
-        if self.wait(until, |context| lookout.poll_loss(context)).await == Some(true) {
-            renewal.on_gone(now());
-        }
-    }
-
-    fn lose(&self, failure: Failure) {
-        self.state.update(|state| _ = state.loss.get_or_insert(failure));
-    }
-
-    async fn end(&self, renewal: &Renewal, request: RequestOp) -> Result<bool, Error> {
-        let time_left = renewal.expires_at().since(now());
-        if renewal.is_gone() || time_left.is_zero() {
-            return Ok(false);
-        }
-        let end = self.run(request, time_left).await;
-        let was_there = was_there(&end) == Some(true);
-        calls::result(end, None).map(|_| was_there)
+    fn check_stop(&self) -> Result<(), Error> {
+        if self.must_stop() { Err(Error::NotDone(closed())) } else { Ok(()) }
     }
 }
 

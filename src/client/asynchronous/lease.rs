@@ -1,8 +1,8 @@
 //! Leases: single calls, and a guard that is renewed in the background.
 
 use super::guard::{Guard, Keeper};
-use super::mailbox::now;
 use super::{Client, Error};
+use crate::holding::{Renewed, now};
 use crate::lease::calls::{self, Listing};
 use crate::lease::{self, Renewal};
 use crate::{Failure, Options};
@@ -15,6 +15,7 @@ use synod_proto::kv::{LeaseInfo, LeaseQuery, Range};
 pub struct Lease {
     guard: Guard,
     id: Bytes,
+    renewed: Renewed,
 }
 
 impl Client {
@@ -22,8 +23,8 @@ impl Client {
     /// digits; rights apply to it as to a key.
     pub async fn hold_lease(&self, prefix: impl AsRef<[u8]>, ttl: Duration) -> Result<Lease, Error> {
         let id = new_id(prefix)?;
-        let (guard, ()) = Guard::acquire(self, |keeper| run(keeper, id.clone(), ttl)).await?;
-        Ok(Lease { guard, id })
+        let (guard, renewed) = Guard::acquire(self, |keeper| run(keeper, id.clone(), ttl)).await?;
+        Ok(Lease { guard, id, renewed })
     }
 
     /// Creates a lease that expires `ttl` after its last keep-alive, and returns its id. Nothing renews it.
@@ -83,14 +84,14 @@ fn new_id(prefix: impl AsRef<[u8]>) -> Result<Bytes, Error> {
 }
 
 /// The job of one lease, from the grant to the revocation.
-async fn run(keeper: Keeper<()>, id: Bytes, ttl: Duration) {
+async fn run(keeper: Keeper<Renewed>, id: Bytes, ttl: Duration) {
     let grant = calls::grant(id.clone(), ttl);
     let sent = now();
-    let end = keeper.run(grant.op, Duration::MAX).await;
+    let end = keeper.call(grant.op, Duration::MAX).await;
     match crate::calls::result(end, None).and_then(grant.decode) {
         Ok(()) => {
-            let renewal = Renewal::new(id.clone(), ttl, sent);
-            keeper.keep((), renewal, lease::revoke(id), Renewal::loss, None).await;
+            let renewed = Renewed::new(Renewal::new(id.clone(), ttl, sent), None);
+            keeper.keep(renewed.clone(), &renewed, lease::revoke(id)).await;
         }
         Err(error) => keeper.report(Err(error)),
     }
@@ -104,7 +105,7 @@ impl Lease {
 
     /// For how long the lease certainly does not expire without another renewal. Zero: its keys may be gone.
     pub fn time_left(&self) -> Duration {
-        self.guard.time_left()
+        self.renewed.time_left()
     }
 
     /// Completes when the lease is no longer renewed, and says why. If renewals fail, the timing is that of

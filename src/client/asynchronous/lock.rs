@@ -1,19 +1,16 @@
 //! Locks that are renewed in the background.
 
 use super::guard::{Guard, Keeper};
-use super::mailbox::{closed, now};
-use super::watch::{Subscription, Watcher};
+use super::mailbox::closed;
 use super::{Client, Error, LockOptions};
-use crate::lock::claim::{Claim, Step};
-use crate::lock::hold::{Hold, loss_of, lost_before_its_end};
+use crate::holding::{Contest, Renewed, contend, now};
+use crate::lock::claim::Claim;
+use crate::lock::hold::{Hold, lost_before_its_end};
 use crate::lock::options::WaitLimit;
-use crate::options::LEAVE_TIMEOUT;
-use crate::{Failure, Options, calls};
+use crate::{Failure, Options};
 use bytes::Bytes;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use synod_paxos::time::Time;
-use synod_proto::kv::{Condition, Range};
+use synod_proto::kv::Condition;
 use synod_proto::wire::RequestOp;
 
 /// A lock that this process holds: [`Client::lock`]. The client's thread renews it until it is dropped or lost.
@@ -25,6 +22,7 @@ pub struct Lock {
     guard: Guard,
     /// As it was at the start.
     hold: Box<Hold>,
+    renewed: Renewed,
 }
 
 /// The result of [`Client::lock_once`].
@@ -35,13 +33,6 @@ pub enum Once {
     /// Another has done the work.
     Done,
     /// Another was still at work when the wait ended.
-    Busy,
-}
-
-/// How a wait for a lock ends.
-enum Contest {
-    Won(Box<Hold>),
-    Done,
     Busy,
 }
 
@@ -94,7 +85,7 @@ impl Client {
         let limit = options.wait_limit(now(), self.mailbox().timeout);
         let (guard, contest) = Guard::acquire(self, |keeper| run(keeper, claim, limit, is_done)).await?;
         Ok(match contest {
-            Contest::Won(hold) => Once::Held(Lock { guard, hold }),
+            Contest::Won(hold, renewed) => Once::Held(Lock { guard, hold, renewed }),
             Contest::Done => Once::Done,
             Contest::Busy => Once::Busy,
         })
@@ -102,98 +93,14 @@ impl Client {
 }
 
 /// The job of one lock, from the first claim to the release.
-async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_done: fn(&Claim) -> bool) {
-    let hold = wait_for_lock(&keeper, &mut claim, limit, is_done).await;
-
-    // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
-    if claim.must_leave(&hold)
-        && let Some(leave) = claim.leave()
-    {
-        keeper.run(leave, LEAVE_TIMEOUT).await;
-    }
-
-    match hold {
-        Ok(Some(hold)) => {
-            let renewal = hold.to_renewal();
+async fn run(mut keeper: Keeper<Contest>, claim: Claim, limit: WaitLimit, is_done: fn(&Claim) -> bool) {
+    match contend(&mut keeper, claim, limit, is_done).await {
+        Ok(Contest::Won(hold, renewed)) => {
             let release = hold.release();
-            keeper.keep(Contest::Won(hold.clone().into()), renewal, release, loss_of, Some(&hold)).await;
+            keeper.keep(Contest::Won(hold, renewed.clone()), &renewed, release).await;
         }
-        Ok(None) => {
-            let outcome = if is_done(&claim) {
-                Ok(Contest::Done)
-            } else if keeper.must_stop() {
-                Err(Error::NotDone(closed()))
-            } else {
-                Ok(Contest::Busy)
-            };
-            keeper.report(outcome);
-        }
-        Err(error) => keeper.report(Err(error)),
-    }
-}
-
-/// Drives the claim until it holds the lock. `None`: `is_done` is true, the wait is over, or the keeper must stop.
-async fn wait_for_lock(
-    keeper: &Keeper<Contest>,
-    claim: &mut Claim,
-    limit: WaitLimit,
-    is_done: fn(&Claim) -> bool,
-) -> Result<Option<Hold>, Error> {
-    let until = limit.waits_until;
-    let mut watch = None;
-    let mut tried_at = Time::ZERO;
-    while !is_done(claim) {
-        match claim.next(now()) {
-            Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
-            Step::Run(op) => {
-                let sent = now();
-                let end = keeper.run(op, Duration::MAX).await;
-                tried_at = now();
-                if let Err(end) = claim.receive(sent, tried_at, end) {
-                    // The claim cannot go on. `result` converts the failed outcome into the error that is returned.
-                    calls::result(end, None)?;
-                }
-            }
-            Step::Done(hold) => return Ok(Some(hold)),
-            Step::Wait { .. } if keeper.must_stop() => break,
-            Step::Wait { .. } if tried_at >= until => return claim.give_up(),
-            // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove that
-            // the lock is still held: its node may be cut off.
-            Step::Wait { .. } if now() >= until => claim.retry(),
-            Step::Wait { after, until: at } => wait_for_change(keeper, claim, &mut watch, after, until.min(at)).await,
-        }
-    }
-    Ok(None)
-}
-
-/// Waits for a change of the key that the claim watches, at most until `until`. `watch` keeps the open watch and its
-/// range between calls.
-async fn wait_for_change(
-    keeper: &Keeper<Contest>,
-    claim: &mut Claim,
-    watch: &mut Option<(Range, Subscription)>,
-    after: Option<u64>,
-    until: Time,
-) {
-    let range = claim.watched_range();
-    // Close the watch if the claim now watches another key, or only wants to wait (`after` is `None`).
-    watch.take_if(|(watched, _)| *watched != range || after.is_none());
-    if let (None, Some(after)) = (&watch, after) {
-        let changes = Subscription::new(keeper.mailbox.clone(), Watcher::Program, range.clone(), after);
-        *watch = Some((range, changes));
-    }
-
-    let next = |context: &Context<'_>| match watch {
-        Some((_, changes)) => changes.poll_next(context),
-        None => Poll::Pending,
-    };
-    match keeper.wait(until, next).await {
-        None => {} // the wait has ended without a change
-        Some(Some(Ok(change))) => claim.on_change(&change),
-        Some(Some(Err(_)) | None) => {
-            *watch = None;
-            claim.on_watch_ended(now());
-        }
+        Ok(Contest::Busy) if keeper.must_stop() => keeper.report(Err(Error::NotDone(closed()))),
+        not_won => keeper.report(not_won),
     }
 }
 
@@ -220,7 +127,7 @@ impl Lock {
 
     /// How long the lock is certain to be held without another renewal. Zero: another may have it.
     pub fn time_left(&self) -> Duration {
-        self.guard.time_left()
+        self.renewed.time_left()
     }
 
     /// Completes when the work under the lock must end, and says why.

@@ -6,7 +6,8 @@
 use super::Error;
 use super::jobs::Job;
 use super::signal::{Signal, lock};
-use super::watch::{Backlog, Watcher};
+use super::watch::Backlog;
+use crate::holding::{Watcher, now};
 use crate::outcome::{Cause, End, Failure, Outage};
 use crate::{WriteId, calls};
 use std::collections::BTreeMap;
@@ -280,9 +281,4 @@ impl Drop for Pending {
 
 pub(super) fn closed() -> Failure {
     Failure::new(Cause::Closed, "")
-}
-
-/// The clock that handles and thread share. It also counts while the machine is suspended, as locks require.
-pub(super) fn now() -> Time {
-    Time::ZERO + synod_platform::boottime()
 }

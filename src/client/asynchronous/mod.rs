@@ -31,7 +31,7 @@
 //! a lease in the background, even if you drop the call that still waits for one.
 //!
 //! `mailbox`: what handles pass to the thread. `driver`: the thread. `signal`: how it wakes futures. `jobs`, `guard`:
-//! locks and leases on that thread. `lookout`: a holder's watch of its lock.
+//! locks and leases on that thread.
 
 use crate::calls::{self, Call};
 use crate::options::endpoint_list;
@@ -50,7 +50,6 @@ mod guard;
 mod jobs;
 mod lease;
 mod lock;
-mod lookout;
 mod mailbox;
 mod ranges;
 mod signal;

@@ -6,6 +6,7 @@
 use super::mailbox::{Command, Mailbox};
 use super::signal::Signal;
 use super::{BACKLOG_BYTES_MAX, Client, Error};
+use crate::holding::Watcher;
 use crate::outcome::Outage;
 use crate::unread::{Unread, WholeWrite};
 use futures_core::{FusedStream, Stream};
@@ -29,15 +30,6 @@ pub struct Watch {
 /// The writes to a range, each as a whole: [`Client::watch_writes`]. Otherwise it is like a [`Watch`].
 #[derive(Debug)]
 pub struct WriteWatch(Watch);
-
-/// Whom a watch serves. The two kinds use different connections, so each has a limit of its own.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Watcher {
-    /// The program, or one of its calls that waits for a lock.
-    Program,
-    /// The holder of a lock.
-    Holder,
-}
 
 /// A watch that does not keep its client open.
 #[derive(Debug)]

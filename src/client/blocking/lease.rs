@@ -1,7 +1,8 @@
 //! Leases for programs: single calls, and a guard that a thread renews.
 
-use super::renewed::{Renewed, Renewer, now};
+use super::keeper::{Keeper, Renewer, complete};
 use super::{Client, Error};
+use crate::holding::{Renewed, now};
 use crate::lease::calls::{self, Listing};
 use crate::lease::{self, Renewal};
 use crate::{Failure, Options};
@@ -100,8 +101,8 @@ impl Client {
         let sent = now();
         let id = client.grant_lease(prefix, ttl)?;
         client.interrupt = None;
-        let renewed = Renewed::new(Renewal::new(id.clone(), ttl, sent));
-        let renewer = Renewer::start(client, renewed.clone(), None).map_err(Error::Io)?;
+        let renewed = Renewed::new(Renewal::new(id.clone(), ttl, sent), None);
+        let renewer = Keeper::new(client).renew(renewed.clone()).map_err(Error::Io)?;
         Ok(Lease { held: HeldLease { id, renewed }, renewer: Some(renewer) })
     }
 
@@ -131,7 +132,7 @@ impl HeldLease {
 
     /// Why the lease is not certain to exist any more.
     pub fn loss(&self) -> Failure {
-        self.renewed.renewal().loss()
+        self.renewed.loss()
     }
 }
 
@@ -166,10 +167,10 @@ impl Lease {
     }
 
     fn end(&mut self) -> Result<bool, Error> {
-        let Some(mut client) = self.renewer.take().and_then(Renewer::stop) else {
+        let Some(mut keeper) = self.renewer.take().and_then(Renewer::stop) else {
             return Ok(false);
         };
-        self.held.renewed.end(&mut client, lease::revoke(self.held.id()))
+        complete(self.held.renewed.end(&mut keeper, lease::revoke(self.held.id())))
     }
 }
 

@@ -1,23 +1,18 @@
 //! Locks for programs: a guard that a thread renews.
 
-use super::lookout::Lookout;
-use super::renewed::{Renewed, Renewer, now};
-use super::{Client, Error, Watch};
-use crate::lock::claim::{Claim, Step};
-use crate::lock::hold::{Hold, loss_of, lost_before_its_end};
-use crate::lock::options::{LockOptions, WaitLimit};
-use crate::options::LEAVE_TIMEOUT;
-use crate::{Cause, End, Failure};
+use super::keeper::{Keeper, Renewer, complete};
+use super::{Client, Error};
+use crate::Failure;
+use crate::holding::{Contest, Renewed, contend, now};
+use crate::lock::claim::Claim;
+use crate::lock::hold::{Hold, lost_before_its_end};
+use crate::lock::options::LockOptions;
 use bytes::Bytes;
+use std::io;
 use std::ops::Deref;
 use std::time::Duration;
-use std::{io, thread};
-use synod_paxos::time::Time;
-use synod_proto::kv::{Condition, Range};
+use synod_proto::kv::Condition;
 use synod_proto::wire::RequestOp;
-
-/// Longest wait for another holder between two looks at the clock and at the flag that interrupts the client.
-const WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// A lock that this process holds: [`Client::lock`]. A thread renews it until it is dropped or lost.
 /// Dropping it releases the lock, and only [`Lock::release`] reports a loss.
@@ -86,8 +81,7 @@ impl Client {
         self.contend(name.as_ref(), 1, options, Claim::is_kept)
     }
 
-    /// Competes for a lock, with a separate client that the guard then owns. It gives up when the wait of `options` is
-    /// over (`Once::Busy`), or when `is_done` says that the lock is no longer needed (`Once::Done`).
+    /// Competes for a lock, with a separate client that the guard then owns.
     fn contend(
         &self,
         name: &[u8],
@@ -95,102 +89,20 @@ impl Client {
         options: &LockOptions,
         is_done: fn(&Claim) -> bool,
     ) -> Result<Once, Error> {
-        let mut client = self.client_for_lock().map_err(Error::Io)?;
+        let client = self.client_for_lock().map_err(Error::Io)?;
         // Each client has a random seed of its own, which therefore serves as the claim's id.
-        let mut claim = options.claim(name, holders, client.options.seed).map_err(Error::NotDone)?;
+        let claim = options.claim(name, holders, client.options.seed).map_err(Error::NotDone)?;
         let limit = options.wait_limit(now(), client.options.timeout);
-        let hold = client.wait_for_lock(&mut claim, limit, is_done);
-        // Only the wait can be interrupted. Leaving the queue, renewing and releasing cannot.
-        client.interrupt = None;
 
-        // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
-        if claim.must_leave(&hold)
-            && let Some(leave) = claim.leave()
-        {
-            let _ = client.run_within(leave, LEAVE_TIMEOUT);
-        }
-
-        let Some(hold) = hold? else {
-            return Ok(if is_done(&claim) { Once::Done } else { Once::Busy });
-        };
-        Ok(Once::Held(Box::new(Lock::new(client, hold).map_err(Error::Io)?)))
-    }
-
-    /// Drives the claim until it holds the lock. `None`: `is_done` is true, or the wait is over.
-    fn wait_for_lock(
-        &mut self,
-        claim: &mut Claim,
-        limit: WaitLimit,
-        is_done: fn(&Claim) -> bool,
-    ) -> Result<Option<Hold>, Error> {
-        let until = limit.waits_until;
-        let mut watch = None;
-        let mut tried_at = Time::ZERO;
-        while !is_done(claim) {
-            match claim.next(now()) {
-                Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
-                Step::Run(op) => {
-                    let sent = now();
-                    let end = match self.run(op) {
-                        Ok(end) => end,
-                        Err(error) => {
-                            // An interrupted request may still have created the lock, which the claim must then free.
-                            let _ = claim.receive(sent, now(), End::Unknown(Failure::new(Cause::Closed, "")));
-                            return Err(Error::Io(error));
-                        }
-                    };
-                    tried_at = now();
-                    if let Err(end) = claim.receive(sent, tried_at, end) {
-                        // The claim cannot go on. `result` converts the failed outcome into the error that is returned.
-                        self.result(Ok(end))?;
-                    }
-                }
-                Step::Done(hold) => return Ok(Some(hold)),
-                Step::Wait { .. } if self.is_interrupted() => return Err(Error::Io(io::ErrorKind::Interrupted.into())),
-                Step::Wait { .. } if tried_at >= until => return claim.give_up(),
-                // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove
-                // that the lock is still held: its node may be cut off.
-                Step::Wait { .. } if now() >= until => claim.retry(),
-                Step::Wait { after, until: at } => {
-                    let timeout = until.min(at).since(now()).min(WAIT_MAX);
-                    self.wait_for_change(claim, &mut watch, after, timeout)?;
-                }
+        let mut keeper = Keeper::new(client);
+        Ok(match complete(contend(&mut keeper, claim, limit, is_done))? {
+            Contest::Won(hold, renewed) => {
+                let renewer = keeper.renew(renewed.clone()).map_err(Error::Io)?;
+                Once::Held(Box::new(Lock { held: Held { hold: *hold, renewed }, renewer: Some(renewer) }))
             }
-        }
-        Ok(None)
-    }
-
-    /// Waits up to `timeout` for a change of the key that the claim watches. `watch` keeps the open watch and its range
-    /// between calls.
-    fn wait_for_change(
-        &mut self,
-        claim: &mut Claim,
-        watch: &mut Option<(Range, Watch)>,
-        after: Option<u64>,
-        timeout: Duration,
-    ) -> Result<(), Error> {
-        // Without a revision, the claim only asks for a pause.
-        let Some(after) = after else {
-            thread::sleep(timeout);
-            return Ok(());
-        };
-
-        let range = claim.watched_range();
-        let mut changes = match watch.take().filter(|(watched, _)| *watched == range) {
-            Some((_, changes)) => changes,
-            None => self.watch(range.clone(), Some(after))?,
-        };
-
-        match changes.next_within(timeout) {
-            Ok(change) => {
-                if let Some(change) = &change {
-                    claim.on_change(change);
-                }
-                *watch = Some((range, changes));
-            }
-            Err(_) => claim.on_watch_ended(now()),
-        }
-        Ok(())
+            Contest::Done => Once::Done,
+            Contest::Busy => Once::Busy,
+        })
     }
 }
 
@@ -233,21 +145,15 @@ impl Held {
 
     /// Why the lock is not certain to be held any more.
     pub fn loss(&self) -> Failure {
-        loss_of(&self.renewed.renewal())
+        self.renewed.loss()
     }
 }
 
 impl Lock {
-    fn new(client: Client, hold: Hold) -> io::Result<Lock> {
-        let renewed = Renewed::new(hold.to_renewal());
-        let renewer = Renewer::start(client, renewed.clone(), Some(Lookout::new(hold.clone())))?;
-        Ok(Lock { held: Held { hold, renewed }, renewer: Some(renewer) })
-    }
-
     /// Checks that the lock is still being renewed, without waiting. A program calls it between the steps of its work.
     ///
     /// # Errors
-    /// The lock is not certain to be held any more: [`Cause::LockLost`].
+    /// The lock is not certain to be held any more: [`Cause::LockLost`](crate::Cause::LockLost).
     pub fn renew(&mut self) -> Result<(), Error> {
         if self.is_held() { Ok(()) } else { Err(Error::NotDone(self.loss())) }
     }
@@ -265,8 +171,8 @@ impl Lock {
     /// Releases the lock. Returns `false` only in a fork, which leaves the lock to its parent.
     ///
     /// # Errors
-    /// [`Cause::LockLost`] if the lock was lost, so that another holder may have worked at the same time. Otherwise
-    /// [`Error`] says whether it may have been released. If not, it expires.
+    /// [`Cause::LockLost`](crate::Cause::LockLost) if the lock was lost, so that another holder may have worked at the
+    /// same time. Otherwise [`Error`] says whether it may have been released. If not, it expires.
     pub fn release(mut self) -> Result<bool, Error> {
         self.end(self.held.hold.release())
     }
@@ -282,15 +188,11 @@ impl Lock {
     }
 
     fn end(&mut self, request: RequestOp) -> Result<bool, Error> {
-        let Some(mut client) = self.renewer.take().and_then(Renewer::stop) else {
+        let Some(mut keeper) = self.renewer.take().and_then(Renewer::stop) else {
             return Ok(false);
         };
 
-        client.end_lookout();
-        let was_held = self.held.renewed.end(&mut client, request)?;
-        if let Some(clean_up) = self.held.hold.clean_up() {
-            let _ = client.run_within(clean_up, LEAVE_TIMEOUT);
-        }
+        let was_held = complete(self.held.renewed.end(&mut keeper, request))?;
         if was_held { Ok(true) } else { Err(Error::NotDone(lost_before_its_end())) }
     }
 }

@@ -2,8 +2,8 @@
 //! up host names, and for renewing each lock or lease that it holds.
 //!
 //! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
-//! changes as they happen. `lease`: one TTL for many keys. `lock`: one holder at a time. `renewed`: the renewals of both.
-//! `lookout`: a holder's watch of its lock. `members`: the nodes of the cluster. `pipeline`, `window`: bulk transfers.
+//! changes as they happen. `lease`: one TTL for many keys. `lock`: one holder at a time. `keeper`: the I/O of both.
+//! `members`: the nodes of the cluster. `pipeline`, `window`: bulk transfers.
 //!
 #![doc = include_str!("../example.md")]
 
@@ -16,6 +16,7 @@ use crate::pool::Pool;
 use crate::security::Security;
 use crate::write_id::WriteId;
 use bytes::Bytes;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,14 +27,13 @@ use synod_proto::kv::{Expect, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
 mod cluster_config;
+mod keeper;
 mod keys;
 mod lease;
 mod lock;
-mod lookout;
 mod members;
 mod pipeline;
 mod ranges;
-mod renewed;
 mod watch;
 mod window;
 
@@ -67,8 +67,8 @@ pub struct Client {
     /// The process that the connections belong to.
     process: u32,
     token: u64,
-    /// What has arrived for the watch of a lock's holder, until its `Lookout` reads it.
-    watch_replies: Vec<End>,
+    /// What has arrived for the watch of a lock's holder, until its `Keeper` reads it.
+    watch_replies: VecDeque<End>,
     /// Ends a running operation.
     interrupt: Option<Arc<AtomicBool>>,
 }
@@ -96,7 +96,7 @@ impl Client {
             security,
             process: process::id(),
             token: 0,
-            watch_replies: Vec::new(),
+            watch_replies: VecDeque::new(),
             interrupt: None,
         })
     }
@@ -160,13 +160,8 @@ impl Client {
     /// As [`Client::run`], but a write that exceeds the memory quota or the disks is not retried.
     #[doc(hidden)]
     pub fn run_if_within_quota(&mut self, op: RequestOp) -> io::Result<End> {
-        self.within_quota(|client| client.run(op))
-    }
-
-    /// Calls `run`, whose write is not retried if it exceeds the memory quota or the disks.
-    fn within_quota(&mut self, run: impl FnOnce(&mut Client) -> io::Result<End>) -> io::Result<End> {
         self.pool.set_waits_for_quota(0, false);
-        let end = run(self);
+        let end = self.run(op);
         self.pool.set_waits_for_quota(0, true);
         end
     }
@@ -220,7 +215,7 @@ impl Client {
         loop {
             let until = self.interrupt.as_ref().map(|_| self.pool.now() + INTERRUPT_WAIT_MAX);
             self.pool.turn(until, &mut completions)?;
-            let of_watch = completions.extract_if(.., |completion| completion.token == lookout::TOKEN);
+            let of_watch = completions.extract_if(.., |completion| completion.token == keeper::WATCH_TOKEN);
             self.watch_replies.extend(of_watch.map(|completion| completion.end));
             if let Some(completion) = completions.pop() {
                 return Ok(completion.end);
@@ -254,7 +249,7 @@ impl Client {
             security: self.security.clone(),
             process: process::id(),
             token: 0,
-            watch_replies: Vec::new(),
+            watch_replies: VecDeque::new(),
             interrupt: self.interrupt.clone(),
         })
     }

@@ -6,6 +6,7 @@ use crate::options::FOREVER;
 use crate::outcome::{Cause, End, Failure, Outage};
 use crate::pool::Pool;
 use crate::unread::{Unread, WholeWrite};
+use std::io;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChange, Range, WriteSpan};
@@ -64,8 +65,12 @@ impl Client {
             Some(after) => after,
             None => self.revision()?,
         };
-        let options = with_own_ids(self.options.clone()).map_err(Error::Io)?;
-        let mut pool = pool(self.new_machine(options), &self.security).map_err(Error::Io)?;
+        self.watch_after(range, after).map_err(Error::Io)
+    }
+
+    pub(super) fn watch_after(&self, range: Range, after: u64) -> io::Result<Watch> {
+        let options = with_own_ids(self.options.clone())?;
+        let mut pool = pool(self.new_machine(options), &self.security)?;
         pool.submit(pool.now(), 0, TOKEN, RequestOp::Watch { range, after }, FOREVER);
         Ok(Watch { pool, unread: Unread::after(after), has_ended: false, error: None })
     }

@@ -6,7 +6,7 @@
 //! * This file: ids and requests. [`Renewal`]: when to renew, and for how long the lease is certain to exist.
 //! * `calls`: what the answers mean to a program.
 //!
-//! Not here: sockets and clocks ([`super::blocking`]), and the command `synod lease`.
+//! Not here: waits and clocks (`holding`), and the command `synod lease`.
 
 pub(crate) mod calls;
 mod renewal;

@@ -15,7 +15,7 @@
 //! * `seats`: locks with several holders.
 //! * `expiring`: a key with a lease, or with a TTL if its name is too long for one.
 //!
-//! Not here: sockets and clocks ([`super::blocking`]), and the command `synod lock`.
+//! Not here: waits and clocks (`holding`), and the command `synod lock`.
 
 pub mod claim;
 mod expiring;
