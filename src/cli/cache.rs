@@ -1,49 +1,33 @@
 //! What the cluster evicts, by the status of its nodes. `status` and `doctor` print the same lines.
 
+use super::diagnosis::Finding;
 use synod_client::status::StatusView;
 use synod_command::console::counted;
 use synod_engine::machine::CachePrefix;
 
-/// The setting `evict`, with a line that describes it.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Eviction {
-    Cache(String),
-    /// A value is clearly not meant as a prefix. Holds the line, and what to do.
-    Mistake(String, String),
-}
-
-impl Eviction {
-    /// `None`: the cluster evicts nothing, or the user may not see that.
-    pub(super) fn of<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Eviction> {
-        let nodes = Vec::from_iter(statuses.filter(|status| !status.is_removed()));
-        // Only the leader evicts, and another node may not have applied the last change of the setting.
-        let prefixes = &nodes.iter().max_by_key(|status| (status.is_leader(), status.applied))?.evict;
-        if prefixes.is_empty() {
-            return None;
-        }
-        if let Some(mistake) = prefixes.iter().find_map(|value| mistake(value)) {
-            return Some(mistake);
-        }
-
-        let prefixes = Vec::from_iter(prefixes.iter().map(|prefix| format!("{prefix:?}"))).join(", ");
-        let keys = counted(nodes.iter().filter_map(|status| status.evicted_keys).sum::<u64>(), "key");
-        let names = Vec::from_iter(nodes.iter().map(|status| format!("n{}", status.id))).join(" ");
-        Some(Eviction::Cache(format!("the cache is {prefixes}; {keys} evicted since the start of {names}")))
+/// Describes the setting `evict`. `None`: the cluster evicts nothing, or the user may not see that.
+pub(super) fn eviction<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Finding> {
+    let nodes = Vec::from_iter(statuses.filter(|status| !status.is_removed()));
+    // Only the leader evicts, and another node may not have applied the last change of the setting.
+    let prefixes = &nodes.iter().max_by_key(|status| (status.is_leader(), status.applied))?.evict;
+    if prefixes.is_empty() {
+        return None;
+    }
+    if let Some(mistake) = prefixes.iter().find_map(|value| mistake(value)) {
+        return Some(mistake);
     }
 
-    /// The lines of `synod status`.
-    pub(super) fn lines(self) -> String {
-        match self {
-            Eviction::Cache(line) => format!("{line}\n"),
-            Eviction::Mistake(line, advice) => format!("{line}\n-> {advice}\n"),
-        }
-    }
+    let prefixes = Vec::from_iter(prefixes.iter().map(|prefix| format!("{prefix:?}"))).join(", ");
+    let keys = counted(nodes.iter().filter_map(|status| status.evicted_keys).sum::<u64>(), "key");
+    let names = Vec::from_iter(nodes.iter().map(|status| format!("n{}", status.id))).join(" ");
+    Some(Finding::fine("evict", format!("the cache is {prefixes}; {keys} evicted since the start of {names}")))
 }
 
-fn mistake(value: &str) -> Option<Eviction> {
+/// Finds a value that is clearly not meant as a prefix.
+fn mistake(value: &str) -> Option<Finding> {
     let advice = value.parse::<CachePrefix>().ok()?.mistake()?;
     let line = format!("evict={value} looks like a mistake, and is ignored");
-    Some(Eviction::Mistake(line, format!("{advice}; `synod settings set` changes it")))
+    Some(Finding::change("evict", line, format!("{advice}; `synod settings set` changes it")))
 }
 
 #[cfg(test)]
@@ -52,7 +36,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn lines(nodes: &[Value]) -> Option<String> {
-        Eviction::of(Vec::from_iter(nodes.iter().map(StatusView::from_json)).iter()).map(Eviction::lines)
+        eviction(Vec::from_iter(nodes.iter().map(StatusView::from_json)).iter()).map(|found| found.lines())
     }
 
     #[test]

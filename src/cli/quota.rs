@@ -1,7 +1,7 @@
 //! How full the memory quota is, by the status of the nodes. All commands print this one figure.
 
 use super::Global;
-use std::time::Duration;
+use super::diagnosis::{Finding, STATUS_TIMEOUT};
 use synod_client::status::StatusView;
 use synod_command::console::print_note;
 use synod_proto::units::round_size;
@@ -10,8 +10,6 @@ use synod_proto::units::round_size;
 const WARN_PERCENT: u64 = 80;
 /// A higher share is not shown. A node that is short of memory lowers its quota, which can leave almost nothing.
 const SHOWN_PERCENT_MAX: u64 = 1_000;
-/// Time limit for the status of the nodes. A node that does not answer prevents the upgrade anyway.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The use of the lowest quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +89,14 @@ impl Usage {
     /// [`Usage::text`] for the result of [`Usage::after_upgrade`].
     pub(super) fn text_after_upgrade(&self) -> String {
         format!("after `synod finish-upgrade`, TTLs and collections count more: then {}", self.text())
+    }
+
+    pub(super) fn finding(self) -> Finding {
+        if self.is_high() {
+            Finding::change("quota", self.text(), self.advice()).at(self.node.into())
+        } else {
+            Finding::fine("quota", self.text())
+        }
     }
 
     pub(super) fn advice(&self) -> &'static str {

@@ -4,31 +4,10 @@
 //! the round trips of the last 1.6 s exceed the shortest one of their connection. With the default election timeout, it
 //! is capped at 160 ms.
 
+use super::diagnosis::Finding;
 use std::time::Duration;
 use synod_client::status::StatusView;
 use synod_proto::units::round_duration;
-
-/// A voter that answers much later than the others.
-pub(super) struct SickNode {
-    pub(super) id: u16,
-    /// The other end of its slowest link, and the delay on that link.
-    other: u16,
-    delay: Duration,
-}
-
-impl SickNode {
-    pub(super) fn text(&self) -> String {
-        let delay = round_duration(self.delay);
-        format!("it is slower than the others: round trips with node {} take {delay} longer than usual", self.other)
-    }
-
-    pub(super) fn advice(&self) -> String {
-        let other = self.other;
-        format!(
-            "look for lost packets, a wrong MTU, and limits on its bandwidth or CPU; if there are none, check node {other}"
-        )
-    }
-}
 
 /// A link on which the first end finds the second one slow. Either end may be the cause.
 struct SlowLink {
@@ -38,7 +17,7 @@ struct SlowLink {
 
 /// Blames the node at the most slow links, until all are explained. Of the two ends of a single link, the leader is the
 /// less likely cause, because its other links carry the same entries. The web UI has the same rule in `health.js`.
-pub(super) fn find(nodes: &[&StatusView]) -> Vec<SickNode> {
+pub(super) fn find(nodes: &[&StatusView]) -> Vec<Finding> {
     let mut links = Vec::from_iter(nodes.iter().flat_map(|node| slow_links(node)));
     // A node that does not answer has a finding of its own.
     links.retain(|link| nodes.iter().any(|node| node.id == link.ends[1]));
@@ -54,7 +33,14 @@ pub(super) fn find(nodes: &[&StatusView]) -> Vec<SickNode> {
         let Some(worst) = links_of(sick.id).max_by_key(|link| link.delay) else { break };
 
         let other = worst.ends[usize::from(worst.ends[0] == sick.id)];
-        found.push(SickNode { id: sick.id, other, delay: worst.delay });
+        let delay = round_duration(worst.delay);
+        let text =
+            format!("it is slower than the others: round trips with node {other} take {delay} longer than usual");
+        let advice = format!(
+            "look for lost packets, a wrong MTU, and limits on its bandwidth or CPU; if there are none, check node {other}"
+        );
+        found.push(Finding::hint("slow_node", text, advice).at(sick.id.into()));
+
         links.retain(|link| !link.ends.contains(&sick.id));
     }
     found
@@ -71,7 +57,7 @@ mod tests {
     use synod_client::status::PeerDelay;
 
     /// Node 1 leads five nodes. In each pair, the first node finds the second one slow.
-    fn blamed(pairs: &[(u16, u16)]) -> Vec<u16> {
+    fn blamed(pairs: &[(u16, u16)]) -> Vec<u64> {
         let nodes = [1, 2, 3, 4, 5].map(|id| {
             let mut status = StatusView::default();
             status.id = id;
@@ -80,7 +66,7 @@ mod tests {
             status.peer_delays = slow.map(|pair| PeerDelay::new(pair.1, 80_000, true)).collect();
             status
         });
-        find(&nodes.each_ref()).iter().map(|sick| sick.id).collect()
+        find(&nodes.each_ref()).iter().filter_map(|sick| sick.node).collect()
     }
 
     #[test]

@@ -1,11 +1,9 @@
 //! `synod status`: one row for each endpoint, and one for each member that is not among them. Below is the diagnosis.
 
-use super::cache::Eviction;
-use super::diagnosis::{self, STATUS_TIMEOUT};
+use super::diagnosis::{self, Finding, STATUS_TIMEOUT, check};
 use super::quota::Usage;
-use super::sick_nodes::{self, SickNode};
 use super::table::table;
-use super::{CliResult, Exit, Global, Output};
+use super::{CliResult, Exit, Global, Output, cache, sick_nodes};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::io;
@@ -35,17 +33,17 @@ pub(super) fn execute(global: &Global) -> CliResult {
     let text = match global.output {
         Output::Json => {
             let mut object = as_json(&nodes);
-            object["slow_nodes"] = sick.iter().map(|node| node.id).collect();
+            object["slow_nodes"] = sick.iter().filter_map(|found| found.node).collect();
             escape::json_line(diagnosis::added_to(object, diagnosis.as_ref()))
         }
         Output::Text => {
-            let sick_lines = sick.iter().map(|node| format!("n{}: {}\n-> {}\n", node.id, node.text(), node.advice()));
+            let sick_lines = sick.iter().map(|found| format!("n{}: {}", cell(found.node), found.lines()));
             let lines = [
                 cluster_id(&answers),
                 no_quorum(&answers),
                 upgrade(&answers),
                 tls(&answers),
-                Eviction::of(answers.iter().flatten()).map(Eviction::lines),
+                cache::eviction(answers.iter().flatten()).map(|found| found.lines()),
                 quota(&answers),
                 Some(sick_lines.collect()),
             ];
@@ -66,7 +64,7 @@ pub(super) fn execute(global: &Global) -> CliResult {
 }
 
 /// The nodes that seem sick in this survey, and again in a later one.
-fn lastingly_sick(global: &Global, nodes: &[NodeStatus]) -> io::Result<Vec<SickNode>> {
+fn lastingly_sick(global: &Global, nodes: &[NodeStatus]) -> io::Result<Vec<Finding>> {
     let find = |nodes: &[NodeStatus]| {
         let statuses = Vec::from_iter(nodes.iter().filter(|node| node.stray.is_none()).flat_map(NodeStatus::view));
         sick_nodes::find(&Vec::from_iter(&statuses))
@@ -75,7 +73,7 @@ fn lastingly_sick(global: &Global, nodes: &[NodeStatus]) -> io::Result<Vec<SickN
     if !sick.is_empty() {
         std::thread::sleep(SECOND_LOOK_AFTER.min(global.timeout));
         let later = find(&global.survey(STATUS_TIMEOUT)?.statuses()?);
-        sick.retain(|node| later.iter().any(|again| again.id == node.id));
+        sick.retain(|found| later.iter().any(|again| again.node == found.node));
     }
     Ok(sick)
 }
@@ -129,7 +127,7 @@ fn failure_cell(why: &NoStatus) -> String {
 
 /// The cells after the address.
 fn cells(node: &NodeStatus, status: &StatusView, lag: Option<u64>) -> [String; 7] {
-    let mut notes = notes(status);
+    let mut notes = check(status).notes;
     notes.extend(node.stray.as_ref().map(|stray| stray.reason.clone()));
     notes.extend(node.via.as_ref().map(|(via, why)| format!("asked through {via} ({})", why.reason())));
 
@@ -166,34 +164,10 @@ fn no_quorum(answers: &[Answer]) -> Option<String> {
 /// The lines about a quota that is nearly full, or that may be full without this user seeing it.
 fn quota(answers: &[Answer]) -> Option<String> {
     if let Some(usage) = Usage::fullest(answers.iter().flatten()) {
-        return usage.is_high().then(|| format!("{}\n-> {}\n", usage.text(), usage.advice()));
+        return usage.is_high().then(|| usage.finding().lines());
     }
     let is_hidden = |status: &StatusView| status.quota_bytes.is_some() && status.quota_used_bytes.is_none();
     answers.iter().flatten().any(is_hidden).then(|| "this user may not see how full the memory quota is\n".into())
-}
-
-/// Everything unusual about a node.
-pub(super) fn notes(status: &StatusView) -> Vec<String> {
-    let mut notes = Vec::new();
-    if !status.has_quorum {
-        notes.push("no quorum".into());
-    }
-    if !status.voter {
-        notes.push(format!("does not vote: {}", status.voter_reason));
-    }
-    if status.disk_stalled {
-        notes.push("waits for its disk".into());
-    }
-    if status.snapshot_delays_writes {
-        notes.push("writes wait for a snapshot".into());
-    }
-    if !status.faults.is_empty() {
-        notes.push(format!("faults: {}", cell(&status.faults)));
-    }
-    notes.extend(status.certificate_problem.clone());
-    notes.extend(status.users_problem.clone());
-    notes.extend(status.changed_flags.iter().cloned());
-    notes
 }
 
 /// A line about the newest version of the protocol, if a node knows it and none uses it yet.
@@ -304,7 +278,7 @@ id  address  role      leader  ballot  applied  lag  peers  note
     fn a_note_says_that_writes_wait_for_a_snapshot() {
         let notes_if = |waits: bool| {
             let status = json!({ "id": 1, "voter": true, "has_quorum": true, "snapshot_delays_writes": waits });
-            notes(&StatusView::from_json(&status))
+            check(&StatusView::from_json(&status)).notes
         };
         assert_eq!([false, true].map(notes_if), [vec![], vec!["writes wait for a snapshot"]]);
     }

@@ -7,16 +7,21 @@
 //! * `advice-names-every-copy`: Before it falls back on a backup, a step names each node that may have data: members, and all
 //!   nodes that a node with lost state has heard of, whether or not they are among the endpoints.
 //!
-//! `node`: the facts about one node. `rules`: the function. `words`: its result as text.
+//! `node`: what follows from one node's status. `rules`: the function. `words`: its result as text.
+//! `checks`: the problems that one node reports of itself. `finding`: the form in which commands present either.
 //!
 //! Not here: what makes a serving cluster slow or fragile ([`super::doctor`]).
 
+mod checks;
+mod finding;
 mod node;
 mod rules;
 #[cfg(test)]
 mod tests;
 mod words;
 
+pub(super) use checks::check;
+pub(super) use finding::{Finding, Level};
 pub(super) use node::{disk_reserve, is_full, is_stranded, lacks_link, tls_failure};
 
 use super::Global;
@@ -240,8 +245,7 @@ fn drop_failed_aliases(rows: &mut Vec<NodeStatus>, further: &[String]) {
 
 /// The lines for a terminal; none if nothing is wrong.
 pub(super) fn text(diagnosis: Option<&Diagnosis>) -> String {
-    let lines = |diagnosis: &Diagnosis| format!("{}\n-> {}\n", diagnosis.finding(), diagnosis.next_step());
-    diagnosis.map(lines).unwrap_or_default()
+    diagnosis.map(|found| Finding::diagnosis(found).lines()).unwrap_or_default()
 }
 
 /// Asks all nodes, and prints the diagnosis to standard error: for a command that the cluster cannot serve.

@@ -7,7 +7,7 @@ use synod_command::console::counted;
 
 impl Diagnosis {
     /// The name in JSON output.
-    pub(in crate::cli) fn name(&self) -> &'static str {
+    pub(super) fn name(&self) -> &'static str {
         match self {
             Diagnosis::NoAnswer { .. } => "no_answer",
             Diagnosis::IdInUse { .. } => "id_in_use",
@@ -43,12 +43,12 @@ impl Diagnosis {
     }
 
     /// Whether the cluster itself is healthy, and the problem is only with a node or an address outside it.
-    pub(in crate::cli) fn is_outside_cluster(&self) -> bool {
+    pub(super) fn is_outside_cluster(&self) -> bool {
         matches!(self, Diagnosis::NotAMember { .. } | Diagnosis::UnusedEndpoint { .. })
     }
 
     /// What has happened.
-    pub(in crate::cli) fn finding(&self) -> String {
+    pub(super) fn finding(&self) -> String {
         match self {
             Diagnosis::NoAnswer { refusal: None } => "no node answers".into(),
             Diagnosis::NoAnswer { refusal: Some(why) } => format!("no node gives its status: {why}"),
@@ -156,7 +156,7 @@ impl Diagnosis {
     }
 
     /// What to do. After that, the next diagnosis may name another step.
-    pub(in crate::cli) fn next_step(&self) -> String {
+    pub(super) fn next_step(&self) -> String {
         match self {
             Diagnosis::NoAnswer { refusal: None } => format!(
                 "check --endpoints, and start the nodes with their data directories. If a node exits, its log says why; \

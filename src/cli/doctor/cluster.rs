@@ -1,17 +1,16 @@
-//! Examines the running nodes of a cluster: what they report of themselves, and how they differ from each other.
+//! Examines the running nodes of a cluster: what they have counted, and how they differ from each other.
 //!
-//! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
+//! Not here: a machine before its first start ([`super::machine`]), the problems that one status shows ([`check`]), and
+//! what to do about symptoms (`diagnosis`).
 
-use super::{Finding, Level, space};
-use crate::cli::cache::Eviction;
-use crate::cli::diagnosis::{lacks_link, tls_failure};
+use super::{Finding, Level, rate_sync, space};
+use crate::cli::diagnosis::{check, lacks_link, tls_failure};
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
-use crate::cli::sick_nodes::{self, SickNode};
-use crate::cli::{status, verify};
+use crate::cli::{cache, sick_nodes, status};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
-use synod_client::status::{GuessedLink, VoterCode};
+use synod_client::status::GuessedLink;
 use synod_proto::units::round_size;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
@@ -34,7 +33,10 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     let members = only(&facts, is_member);
     findings.extend(leader(&facts));
     findings.extend(elections(&members));
-    findings.extend(facts.iter().flat_map(|node| state(node)));
+    for node in &facts {
+        findings.extend(at(node, check(&node.status).findings));
+        findings.extend(refusals(node));
+    }
 
     // A node with `--join` connects to no other until it has a cluster.
     let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || !node.status.joins));
@@ -42,9 +44,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     findings.extend(members.iter().flat_map(|node| guessed_links(node)));
 
     let sick = sick_nodes::find(&Vec::from_iter(members.iter().map(|node| &node.status)));
-    for node in &sick {
-        findings.push(Finding::hint("slow_node", node.text(), node.advice()).at(node.id.into()));
-    }
+    findings.extend(sick.clone());
     findings.extend(lag(&members));
 
     // A node with a full disk may not have learned of the latest deletes, so take the most current node's usage.
@@ -54,12 +54,12 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
         findings.push(space::free_space(&node.status, usage));
     }
 
-    findings.extend(memory(&members));
+    findings.extend(Usage::fullest(members.iter().map(|node| &node.status)).map(Usage::finding));
     findings.extend(memory_after_upgrade(&members));
     findings.extend(small_quota(&members));
     findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
     findings.extend(members.iter().filter_map(|node| space::full_replica(&node.status)));
-    findings.extend(eviction(&facts));
+    findings.extend(cache::eviction(facts.iter().map(|node| &node.status)));
     findings.extend(removed_flags(&members));
     findings.extend(differences(nodes, &facts));
 
@@ -157,74 +157,9 @@ fn elections(facts: &[&Facts]) -> Option<Finding> {
     (most > RECENT_ELECTIONS_MAX).then(|| Finding::hint("elections", text, advice))
 }
 
-/// Turns what a node reports of itself into findings: its vote, its data, its configuration, and refused clients.
-fn state(node: &Facts) -> Vec<Finding> {
-    let status = &node.status;
+/// Finds the requests and connections that a node has refused.
+fn refusals(node: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
-
-    if status.outdated_list {
-        let text = "its --cluster lacks a voter, so it may not find the cluster after a disk loss";
-        findings.push(Finding::change("members", text, "restart it with all nodes of `synod members` in --cluster"));
-    }
-
-    if is_removed(node) {
-        findings.push(Finding::hint("members", "it is not a member", ""));
-    } else if !status.voter && !status.is_learner() {
-        let text = format!("it does not count as a voter: {}", status.voter_reason);
-        // An unconfirmed node does vote, but its directory may be an old copy. That is only worth a hint.
-        findings.push(if status.voter_code == Some(VoterCode::Unconfirmed) {
-            Finding::hint("votes", text, "")
-        } else {
-            Finding::symptom("votes", text)
-        });
-    }
-
-    if status.disk_stalled {
-        let text = "a sync of its log has run for an election timeout, so it cannot vote";
-        findings.push(Finding::symptom("votes", text));
-    }
-
-    for found in verify::damage(status) {
-        findings.push(Finding::symptom("data", format!("it reports damage: {found}")));
-    }
-    if status.diverged.is_some() {
-        let text = format!("its data differs: {}", status.diverged_reason);
-        findings.push(Finding::symptom("data", text));
-    }
-
-    if !status.faults.is_empty() {
-        let advice = "they expire, or you can clear them with `synod debug ID fault clear`";
-        findings.push(Finding::change("faults", format!("faults: {}", status::cell(&status.faults)), advice));
-    }
-
-    if let Some(problem) = &status.certificate_problem {
-        let advice = "correct or renew the files; the node reloads them automatically";
-        findings.push(Finding::change("certificate_problem", format!("certificate problem: {problem}"), advice));
-    }
-    if let Some(problem) = &status.users_problem {
-        let advice = if status.config_slot.is_some() {
-            "only `synod user apply` puts a users file in force; a node needs no --users"
-        } else {
-            "correct the file; the old one remains in effect until then"
-        };
-        findings.push(Finding::change("users_problem", format!("users problem: {problem}"), advice));
-    }
-    for sentence in &status.changed_flags {
-        findings.push(Finding::change("changed_flag", sentence, "the node will not start again with that flag"));
-    }
-
-    if !status.plain_ports.is_empty() {
-        let text = format!("it accepts passwords and data without TLS on {}", status.plain_ports.join(" and "));
-        findings.push(Finding::hint("redis_plaintext", text, "keep that traffic on a private network"));
-    }
-    if let Some(problem) = &status.redis_password_problem {
-        findings.push(Finding::hint("redis_password", problem, ""));
-    }
-
-    if let Some(refusal) = status.redis_refusal.as_deref() {
-        let advice = "if it keeps failing, split its work or raise the limit with `synod settings set`; SLOWLOG GET lists slow commands";
-        findings.push(Finding::hint("redis_limits", refusal, advice));
-    }
 
     // `synod init` and changes of members get `busy` while they wait for other nodes.
     let refused = node.counter("reads_writes_busy").unwrap_or(0);
@@ -279,29 +214,20 @@ fn lag(facts: &[&Facts]) -> Vec<Finding> {
 
 /// Rates a node's sync times, which include any wait for the CPU. A slow disk alone does not delay a node's answers to
 /// its peers, so late answers point to the CPU.
-fn sync(node: &Facts, sick: &[SickNode]) -> Option<Finding> {
+fn sync(node: &Facts, sick: &[Finding]) -> Option<Finding> {
     let (median, p99) = node.sync?;
-    let mut finding = Finding::sync(median, p99).at(node.status.id.into());
+    let mut finding = rate_sync(median, p99).at(node.status.id.into());
     if finding.level == Level::Fine {
         return Some(finding);
     }
 
-    if sick.iter().any(|sick| sick.id == node.status.id) {
+    if sick.iter().any(|sick| sick.node == finding.node) {
         finding.advice = "look for a lack of CPU first, because the node also answers its peers late".into();
     } else {
         finding.advice += ". A lack of CPU also lengthens syncs";
     }
     finding.advice += "; `synod doctor --data-dir DIR` on its machine measures the disk";
     Some(finding)
-}
-
-fn memory(facts: &[&Facts]) -> Option<Finding> {
-    let usage = Usage::fullest(facts.iter().map(|node| &node.status))?;
-    Some(if usage.is_high() {
-        Finding::change("quota", usage.text(), usage.advice()).at(usage.node.into())
-    } else {
-        Finding::fine("quota", usage.text())
-    })
 }
 
 /// Predicts the higher count that begins with `finish-upgrade`.
@@ -332,13 +258,6 @@ fn small_quota(facts: &[&Facts]) -> Option<Finding> {
     );
     let advice = "every voter holds all data, so restart this one with more memory or a higher --quota";
     (highest / QUOTA_RATIO_MAX > lowest).then(|| Finding::hint("small_quota", text, advice).at(small.into()))
-}
-
-fn eviction(facts: &[&Facts]) -> Option<Finding> {
-    Some(match Eviction::of(facts.iter().map(|node| &node.status))? {
-        Eviction::Cache(line) => Finding::fine("evict", line),
-        Eviction::Mistake(line, advice) => Finding::change("evict", line, advice),
-    })
 }
 
 /// Names each setting that has outlived its flag once, however many nodes report it.
@@ -413,7 +332,7 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::time::Duration;
-    use synod_client::status::{Damage, PeerDelay, StatusView};
+    use synod_client::status::{Damage, PeerDelay, StatusView, VoterCode};
 
     fn millis(count: u64) -> Duration {
         Duration::from_millis(count)

@@ -6,7 +6,7 @@
 //!
 //! Not here: nodes that run ([`super::cluster`]).
 
-use super::Finding;
+use super::{Finding, rate_sync};
 use std::fs;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -110,7 +110,7 @@ fn measure(directory: &Path) -> io::Result<Vec<Duration>> {
 /// `times`: in ascending order, at least one.
 fn judge(times: &[Duration]) -> Finding {
     let at = |hundredth: usize| times[(times.len() * hundredth / 100).min(times.len() - 1)];
-    Finding::sync(at(50), at(99))
+    rate_sync(at(50), at(99))
 }
 
 fn file_system(directory: &Path) -> Finding {

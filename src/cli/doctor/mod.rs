@@ -13,7 +13,7 @@ mod machine;
 mod network;
 mod space;
 
-use super::diagnosis::{self, Diagnosis};
+use super::diagnosis::{self, Finding, Level};
 use super::observe::{Observation, observe};
 use super::{CliResult, Exit, Global, Output};
 use clap::Args;
@@ -42,103 +42,6 @@ const EVENTS: usize = 400;
 const SYNC_SLOW: Duration = Duration::from_millis(10);
 /// Clients notice a single sync of this length.
 const SYNC_TOO_SLOW: Duration = Duration::from_millis(100);
-
-/// How much a finding matters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Level {
-    /// All is well.
-    Fine,
-    /// A change may help.
-    Hint,
-    /// Something must be changed.
-    Change,
-}
-
-/// One result of an examination.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Finding {
-    level: Level,
-    /// The subject, a stable name.
-    subject: &'static str,
-    /// The node concerned; `None`: this machine, or the cluster.
-    node: Option<u64>,
-    text: String,
-    /// What to change. Empty if nothing.
-    advice: String,
-    /// Whether this finding is the diagnosis, and says only that some nodes do not answer.
-    is_node_down: bool,
-}
-
-impl Finding {
-    fn fine(subject: &'static str, text: impl Into<String>) -> Finding {
-        Finding::new(Level::Fine, subject, text, "")
-    }
-
-    fn hint(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
-        Finding::new(Level::Hint, subject, text, advice)
-    }
-
-    fn change(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
-        Finding::new(Level::Change, subject, text, advice)
-    }
-
-    /// A problem whose next step depends on the other nodes, so that only the diagnosis can name it.
-    fn symptom(subject: &'static str, text: impl Into<String>) -> Finding {
-        Finding::change(subject, text, "")
-    }
-
-    fn diagnosis(diagnosis: Diagnosis) -> Finding {
-        let level = if diagnosis.is_outside_cluster() { Level::Hint } else { Level::Change };
-        let is_node_down = matches!(diagnosis, Diagnosis::NodeDown { .. });
-        Finding { is_node_down, ..Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step()) }
-    }
-
-    fn new(level: Level, subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
-        let text = text.into();
-        let advice = advice.into();
-        Finding { level, subject, node: None, text, advice, is_node_down: false }
-    }
-
-    /// Rates how long syncs take: the median, and the time that one in a hundred exceeds.
-    fn sync(median: Duration, p99: Duration) -> Finding {
-        let text =
-            format!("a sync takes {}; one in a hundred takes {} or more", round_duration(median), round_duration(p99));
-
-        if p99 >= SYNC_TOO_SLOW {
-            let advice =
-                "use a faster disk: each write waits for the syncs of a majority, and a slower leader hands over";
-            Finding::change("sync", text, advice)
-        } else if median >= SYNC_SLOW {
-            let advice = "each write waits for the syncs of a majority; a local SSD is faster";
-            Finding::hint("sync", text, advice)
-        } else {
-            Finding::fine("sync", text)
-        }
-    }
-
-    /// Says so if the finding rests on fewer nodes than there are.
-    fn within(mut self, checked: usize, all: usize) -> Finding {
-        if checked < all {
-            self.text += &format!(" (only {checked} of {all} checked)");
-        }
-        self
-    }
-
-    fn at(mut self, node: u64) -> Finding {
-        self.node = Some(node);
-        self
-    }
-}
-
-impl Level {
-    fn name(self) -> &'static str {
-        match self {
-            Level::Fine => "ok",
-            Level::Hint => "hint",
-            Level::Change => "change",
-        }
-    }
-}
 
 pub(super) fn execute(global: &Global, args: &DoctorArgs) -> CliResult {
     let (findings, is_reached) = match &args.data_dir {
@@ -177,8 +80,24 @@ fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let reports = now.reports.as_ref().and_then(|reports| reports.parse().ok());
     findings.extend(reports.into_iter().flat_map(|reports| network::examine(&reports)));
     findings.sort_by_key(|finding| finding.level);
-    findings.extend(diagnosis::ask(global)?.map(Finding::diagnosis));
+    findings.extend(diagnosis::ask(global)?.as_ref().map(Finding::diagnosis));
     Ok(findings)
+}
+
+/// Rates how long syncs take: the median, and the time that one in a hundred exceeds.
+fn rate_sync(median: Duration, p99: Duration) -> Finding {
+    let text =
+        format!("a sync takes {}; one in a hundred takes {} or more", round_duration(median), round_duration(p99));
+
+    if p99 >= SYNC_TOO_SLOW {
+        let advice = "use a faster disk: each write waits for the syncs of a majority, and a slower leader hands over";
+        Finding::change("sync", text, advice)
+    } else if median >= SYNC_SLOW {
+        let advice = "each write waits for the syncs of a majority; a local SSD is faster";
+        Finding::hint("sync", text, advice)
+    } else {
+        Finding::fine("sync", text)
+    }
 }
 
 /// A silent node is reported once: its own finding, which has the reason, comes last and gets the advice of the diagnosis.
@@ -220,13 +139,14 @@ fn as_json(findings: &[Finding]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::diagnosis::Diagnosis;
     use synod_paxos::NodeId;
 
     #[test]
     fn silent_node_is_reported_once() {
         let silent = Finding::symptom("nodes", "node 3 does not answer: refused");
         let other = Finding::change("faults", "faults: pause", "");
-        let down = Finding::diagnosis(Diagnosis::NodeDown { nodes: vec![NodeId(3)] });
+        let down = Finding::diagnosis(&Diagnosis::NodeDown { nodes: vec![NodeId(3)] });
         let text = as_text(vec![silent.clone(), other, down.clone()]);
         let advice = format!("        -> {}", down.advice);
         assert_eq!(
@@ -236,6 +156,6 @@ mod tests {
 
         // A node that stops during the examination has only the diagnosis, and other diagnoses have news of their own.
         assert!(as_text(vec![down]).contains("there is no answer from n3"));
-        assert!(as_text(vec![silent, Finding::diagnosis(Diagnosis::NoLeader)]).contains("have no leader"));
+        assert!(as_text(vec![silent, Finding::diagnosis(&Diagnosis::NoLeader)]).contains("have no leader"));
     }
 }

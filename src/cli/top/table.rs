@@ -2,6 +2,7 @@
 //!
 //! Not here: the terminal ([`super::screen`]).
 
+use crate::cli::diagnosis::check;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::status;
@@ -193,7 +194,7 @@ impl<'a> Table<'a> {
             let id = facts.status.id;
             let refused = figures.refused_per_s.iter();
             notes.extend(refused.map(|(code, rate)| format!("node {id}: {rate:.0} requests/s end as {code}")));
-            notes.extend(status::notes(&facts.status).iter().map(|note| format!("node {id}: {note}")));
+            notes.extend(check(&facts.status).notes.iter().map(|note| format!("node {id}: {note}")));
         }
 
         if let Some(problem) = &self.now.problem {
@@ -217,7 +218,7 @@ impl<'a> Table<'a> {
                 "queue": queue(facts),
                 "lag": self.lag(facts),
                 "free_bytes": facts.status.free_bytes,
-                "notes": status::notes(&facts.status),
+                "notes": check(&facts.status).notes,
             }),
             Err(problem) => json!({ "name": node.name, "error": problem }),
         });

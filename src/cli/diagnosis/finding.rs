@@ -1,0 +1,97 @@
+//! A judgement about a node or a cluster, in the form in which `status` and `doctor` present it.
+
+use super::Diagnosis;
+
+/// How much a finding matters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::cli) enum Level {
+    /// All is well.
+    Fine,
+    /// A change may help.
+    Hint,
+    /// Something must be changed.
+    Change,
+}
+
+/// One result of an examination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cli) struct Finding {
+    pub(in crate::cli) level: Level,
+    /// The subject, a stable name.
+    pub(in crate::cli) subject: &'static str,
+    /// The node concerned; `None`: this machine, or the cluster.
+    pub(in crate::cli) node: Option<u64>,
+    pub(in crate::cli) text: String,
+    /// What to change. Empty if nothing.
+    pub(in crate::cli) advice: String,
+    /// Whether this finding is the diagnosis, and says only that some nodes do not answer.
+    pub(in crate::cli) is_node_down: bool,
+}
+
+impl Finding {
+    pub(in crate::cli) fn fine(subject: &'static str, text: impl Into<String>) -> Finding {
+        Finding::new(Level::Fine, subject, text, "")
+    }
+
+    pub(in crate::cli) fn hint(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
+        Finding::new(Level::Hint, subject, text, advice)
+    }
+
+    pub(in crate::cli) fn change(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
+        Finding::new(Level::Change, subject, text, advice)
+    }
+
+    /// A problem whose next step depends on the other nodes, so that only the diagnosis can name it.
+    pub(in crate::cli) fn symptom(subject: &'static str, text: impl Into<String>) -> Finding {
+        Finding::change(subject, text, "")
+    }
+
+    pub(in crate::cli) fn diagnosis(diagnosis: &Diagnosis) -> Finding {
+        let level = if diagnosis.is_outside_cluster() { Level::Hint } else { Level::Change };
+        let is_node_down = matches!(diagnosis, Diagnosis::NodeDown { .. });
+        Finding { is_node_down, ..Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step()) }
+    }
+
+    pub(in crate::cli) fn new(
+        level: Level,
+        subject: &'static str,
+        text: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> Finding {
+        let text = text.into();
+        let advice = advice.into();
+        Finding { level, subject, node: None, text, advice, is_node_down: false }
+    }
+
+    /// Says so if the finding rests on fewer nodes than there are.
+    pub(in crate::cli) fn within(mut self, checked: usize, all: usize) -> Finding {
+        if checked < all {
+            self.text += &format!(" (only {checked} of {all} checked)");
+        }
+        self
+    }
+
+    pub(in crate::cli) fn at(mut self, node: u64) -> Finding {
+        self.node = Some(node);
+        self
+    }
+
+    /// The text, and below it any advice, as `status` and `members` print them.
+    pub(in crate::cli) fn lines(&self) -> String {
+        if self.advice.is_empty() {
+            format!("{}\n", self.text)
+        } else {
+            format!("{}\n-> {}\n", self.text, self.advice)
+        }
+    }
+}
+
+impl Level {
+    pub(in crate::cli) fn name(self) -> &'static str {
+        match self {
+            Level::Fine => "ok",
+            Level::Hint => "hint",
+            Level::Change => "change",
+        }
+    }
+}
