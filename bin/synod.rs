@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    synod::cli::main()
+    synod_cli::main()
 }

@@ -24,7 +24,7 @@ FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --bins \
-    && install -D -t /out/usr/local/bin target/release/synod target/release/synodd \
+    && install -D -t /out/usr/local/bin target/release/synod target/release/synodd target/release/synod-lab \
     && install -D -t /out/usr/local/share/synod dist/scheduled-backup \
     && install -D -m 644 -t /out/usr/local/share/doc/synod LICENSE dist/THIRD-PARTY-NOTICES \
     && install -d /state/synod

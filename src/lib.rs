@@ -1,8 +1,8 @@
 //! Synod is a replicated key-value store built on Multi-Paxos. It is linearizable and durable, and stays available
 //! while a majority of its nodes is up.
 //!
-//! This crate is the Rust client library. It also builds the two programs: `synodd`, a node, and `synod`, the command
-//! line.
+//! This crate is the Rust client library. It also builds the programs: `synodd`, a node; `synod`, the command line;
+//! and `synod-lab`, which has the simulator.
 //!
 //! # Using the client
 //!
@@ -23,7 +23,8 @@
 //! |---|---|
 //! | none (`default-features = false`) | the client and the types in its signatures |
 //! | `tls` | also encrypted connections |
-//! | `server` (the default) | also the node, the commands and the test tools |
+//! | `server` | also the programs `synodd` and `synod` |
+//! | `lab` (the default) | also the program `synod-lab` |
 //!
 //! # How a write travels
 //!
@@ -52,16 +53,13 @@
 //! | `synod-redis-front` | the Redis and Sentinel ports, which plug into the gateway |
 //! | `synod-node` | the event loop, with sockets and signals |
 //! | `synod-workload` | scripts, load, histories and their checker |
+//! | `synod-cluster` | local clusters, and their torture |
+//! | `synod-cli` | the `synod` command |
 //! | `synod-sim` | the simulator |
-//! | `synod-lab` | stage, playground, local clusters |
+//! | `synod-lab` | stage, lessons and playground |
 //!
-//! To learn how Synod works, read [`paxos`] first and `synod-engine` second. `cli` is the `synod` command, and
+//! To learn how Synod works, read [`paxos`] first and `synod-engine` second.
 //! `docs/internals/put.md` follows a request through all layers.
-#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone: see `console`
-
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub mod cli;
 
 #[cfg(feature = "tls")]
 pub use synod_client::tls;

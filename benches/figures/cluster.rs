@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 use synod::client::blocking::Client;
 use synod::client::{ClientMachine, Options, Pool, ReadsFrom};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 use synod_workload::presets::Preset;
 use synod_workload::runner::{self, Report};
 use synod_workload::script;

@@ -9,7 +9,7 @@ use crate::figure::{Figures, RATE};
 use crate::settings::Settings;
 use crate::support::run::Run;
 use std::process::Command;
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_cluster::local::API_ADDRESS;
 
 /// Where etcd's clients are installed.
 const PACKAGES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/event-loops");

@@ -37,7 +37,7 @@
 //! which the record names. A node's background work can add to a count, so a count that differs is taken up to three
 //! times, and the lowest decides.
 //!
-//! `make bench-instructions` also counts system calls, and the requests of a lone native client, whose counts vary by
+//! `make bench TABLES=instructions` also counts system calls, and the requests of a lone native client, whose counts vary by
 //! 15%. It leaves profiles in `target/figures/profiles`, for `callgrind_annotate --threshold=100`. The first rows there
 //! are calls that were still open, such as `main`. The rest is flat: no function takes more than a tenth of a `GET`
 //! with one in flight.
@@ -255,7 +255,7 @@ pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
     assert!(
         changed.is_empty(),
         "these counts of instructions differ from {RECORDED} by more than {:.0}%:\n{changed}\
-         The record is of {}, and this is {}. `make bench-instructions LOADS=…` writes profiles with the names of functions.\n\
+         The record is of {}, and this is {}. `make bench TABLES=instructions LOADS=…` writes profiles with the names of functions.\n\
          If the change is justified, run `make test-cost RECORD=1`, and say why in the commit.",
         CHANGE_MAX * 100.0,
         recorded("toolchain"),

@@ -11,7 +11,7 @@ use crate::redis::{ask, info};
 use crate::redis_server::connect;
 use crate::settings::Settings;
 use std::time::Duration;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const VALUE: &str = "0123456789abcdef";
 /// The builds take turns at adding this many parts of their keys.

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// Timers rarely fire, and nothing else runs in the background.
 const FLAGS: &str = "--heartbeat 1s --election-timeout 5s --scrub-bytes-per-second 0 --snapshot-bytes 1GiB";

@@ -11,8 +11,6 @@
 //! make bench TABLES=disks STORES=older SYNOD_RELEASE_DIR=DIR    # against another build
 //! make bench MIXES="put ycsb-a" NODES="3 5" SIZES="16 4096"     # any preset of `synod bench`
 //! ```
-//!
-//! `make bench-compare` takes five minutes, and also measures distant nodes and a leader with a slow disk.
 
 mod archive;
 mod background;
@@ -65,7 +63,7 @@ const TABLES: &[Table] = &[
     ("disks", "Synod, etcd and Redis with fast and slow disks; needs strace", compare::disks),
     (
         "libraries",
-        "puts, gets, watches and locks in the Go libraries of Synod and etcd; needs Go",
+        "puts, gets, lists, watches and locks in the Go libraries of Synod and etcd; needs Go",
         libraries::libraries,
     ),
     ("event-loops", "puts and gets in asyncio and Node.js, beside etcd; needs Python, npm", event_loops::event_loops),

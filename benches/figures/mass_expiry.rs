@@ -12,7 +12,7 @@ use crate::settings::Settings;
 use std::net::TcpStream;
 use std::ops::Range;
 use std::time::{Duration, Instant, SystemTime};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// A name, and the commands that write a group of items: their beginning, and the part for each item. `@` stands for
 /// the number of the group, `#` for that of the item, and `!` for the deadline.

@@ -15,7 +15,7 @@ use crate::support::wait_for;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// A name, the options of each `SET`, the bytes of a value, and the divisor of the number of keys.
 const SHAPES: [(&str, &str, usize, usize); 3] =

@@ -8,17 +8,17 @@ use super::data::{self, history, stat, sync, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
-    archive, backup, bundle, certs, debug, doctor, du, exit, explain, export, help, import, init, inspect, lesson,
-    load, lock, members, pages, playground, ready, restore, salvage, settings, sim, top, trace, user,
+    archive, backup, bundle, certs, debug, doctor, du, exit, explain, export, help, import, init, inspect, lab, load,
+    lock, members, pages, ready, restore, salvage, settings, top, trace, user,
 };
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
+use synod_cluster::run::ClusterArgs;
 use synod_command::{DataCommand, Verb};
 use synod_engine::version::VERSION;
-use synod_lab::cluster::run::ClusterArgs;
 use synod_node::environment;
 
 /// The commands as `--help` groups them.
@@ -101,9 +101,12 @@ pub(super) enum Command {
     Bench(load::BenchArgs),
     Check(CheckArgs),
     Cluster(ClusterArgs),
-    Sim(sim::SimArgs),
-    Lesson(lesson::LessonArgs),
-    Playground(playground::PlaygroundArgs),
+    /// Test simulated clusters under faults: the real code, with simulated time, network and disks
+    Sim(lab::LabArgs),
+    /// Break a Paxos rule on purpose and see what goes wrong; without a name, list the lessons
+    Lesson(lab::LabArgs),
+    /// Learn Paxos in the browser: deliver, drop or delay each message of a simulated cluster
+    Playground(lab::LabArgs),
     Shell(ShellArgs),
     Completions(pages::CompletionsArgs),
     Man(pages::ManArgs),
@@ -265,7 +268,7 @@ fn meant_prefix_of_watch(command: &DataCommand) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{Output, habits};
+    use crate::{Output, habits};
     use std::time::Duration;
 
     fn words(line: &str) -> Vec<OsString> {
@@ -468,7 +471,12 @@ mod tests {
         };
         let mut commands = vec![("synod".to_owned(), definition())];
         while let Some((path, command)) = commands.pop() {
-            let text = help(format!("{path} --help"));
+            let is_handed_over = command.is_disable_help_flag_set();
+            let text = help(if is_handed_over {
+                path.replace(' ', " help ")
+            } else {
+                format!("{path} --help")
+            });
             let examples = text.split("\n\n").nth(1).expect("a second paragraph");
             assert!(examples.starts_with("Examples:\n") && examples.contains(&path), "{text}");
             commands.extend(command.get_subcommands().map(|sub| (format!("{path} {}", sub.get_name()), sub.clone())));
@@ -477,7 +485,7 @@ mod tests {
         assert_eq!([help("synod help lease grant".into()), help("synod lease grant -h".into())], [&*grant; 2]);
         let (own, global) = grant.split_once("Global options:").expect("a heading");
         assert!(own.contains("--prefix <") && !own.contains("--timeout") && global.contains("--timeout"), "{grant}");
-        assert!(!global.contains("--raw") && !help("synod playground --help".into()).contains("--tls-key"));
+        assert!(!global.contains("--raw") && !help("synod help playground".into()).contains("--tls-key"));
         assert!(help("synod put --ttl 5s --help".into()).contains("--if-absent"));
     }
 

@@ -36,6 +36,7 @@
 
 pub mod console;
 pub mod data;
+pub mod diagram;
 mod error;
 pub mod fault;
 mod lease;

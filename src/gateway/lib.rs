@@ -106,8 +106,9 @@ mod shared;
 mod sizes;
 mod stalls;
 mod table;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -118,5 +119,3 @@ pub use host::{Action, Host, Node, SocketCounts, Transit};
 pub use port::{NotLoopback, Port};
 pub use protocols::api::{FIRST_TICKET_NUMBER, check_request as check_api_request};
 pub use protocols::http::request as http;
-#[cfg(test)]
-use tests::new_front;

@@ -1,16 +1,16 @@
 //! A gateway whose sockets, clock and machine a test plays.
-//!
-//! The tests of `synod-redis-front` include this file, too. So it takes the gateway's items and the front from its parent.
 
-#![allow(dead_code, reason = "each package uses a part")]
+#![allow(missing_docs, clippy::unwrap_used, reason = "test support")]
 
 use super::access::UserTable;
 use super::buffers::{Buffers, Flush};
 use super::config::{Config, Member, TlsConfig, TlsMode};
+use super::front::{Front, Shared};
 use super::monitor::status::SecurityStatus;
 use super::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 use synod_client::tls::Files;
@@ -25,80 +25,91 @@ use synod_proto::name::{Name, Who};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
 use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Secret, Served};
 
-pub(crate) struct Bench {
-    pub(crate) gateway: Gateway,
-    pub(crate) now: Time,
+/// A front that a bench can create.
+pub trait TestFront: Front + Sized {
+    fn for_test(shared: &mut Shared) -> Self;
+}
+
+/// The bench of this package's tests, which have no Redis clients.
+#[cfg(test)]
+pub(crate) type Bench = BenchWith<crate::tests::Idle>;
+
+pub struct BenchWith<F> {
+    pub gateway: Gateway,
+    pub now: Time,
     /// How often the gateway has asked for output to be written.
-    pub(crate) writes: usize,
+    pub writes: usize,
     machine: Machine,
     host: NoSockets,
     last_id: u64,
     /// Memory of connections that the gateway does not have.
     held_by_others: Held,
+    front: PhantomData<F>,
 }
 
 #[derive(Default)]
 struct NoSockets(BTreeMap<NodeId, Peer>);
 
-impl Bench {
+impl<F: TestFront> BenchWith<F> {
     /// A node with 8 MiB for its connections, and this users file.
-    pub(crate) fn new(users: Option<&str>) -> Bench {
-        Bench::with(users, |_| {})
+    pub fn new(users: Option<&str>) -> Self {
+        Self::with(users, |_| {})
     }
 
     /// The same with other options.
-    pub(crate) fn with(users: Option<&str>, change: impl FnOnce(&mut Config)) -> Bench {
+    pub fn with(users: Option<&str>, change: impl FnOnce(&mut Config)) -> Self {
         let node = NodeId(1);
         let address = String::new();
         let mut config = Config::new(node, vec![Member { node, address }]);
         change(&mut config);
-        let mut bench = Bench::behind(users, config);
+        let mut bench = Self::behind(users, config);
         bench.gateway.set_current_until(Time(u64::MAX), bench.now);
         bench
     }
 
     /// A node that requires TLS, has this users file, and has not been current since its start.
-    pub(crate) fn starting(users: Option<&str>) -> Bench {
+    pub fn starting(users: Option<&str>) -> Self {
         let node = NodeId(1);
         let mut config = Config::new(node, vec![Member { node, address: String::new() }]);
         config.tls = Some(TlsConfig { files: Files { ca: "ca.crt".into(), own: None }, mode: TlsMode::Require });
         config.api_listen = Some(String::new());
-        Bench::behind(users, config)
+        Self::behind(users, config)
     }
 
-    fn behind(users: Option<&str>, config: Config) -> Bench {
-        Bench {
+    fn behind(users: Option<&str>, config: Config) -> Self {
+        Self {
             machine: Machine::new(config.settings()),
-            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0, super::new_front),
+            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0, F::for_test),
             now: Time::from_millis(1000),
             host: NoSockets::default(),
             writes: 0,
             last_id: 10,
             held_by_others: Held::default(),
+            front: PhantomData,
         }
     }
 
     /// A node that has just polled, and a client of one of its ports.
-    pub(crate) fn polled(port: Port) -> (Bench, u64) {
-        let mut bench = Bench::with(None, |config| config.api_listen = Some(String::new()));
+    pub fn polled(port: Port) -> (Self, u64) {
+        let mut bench = Self::with(None, |config| config.api_listen = Some(String::new()));
         let id = bench.connect(port, "alice");
         bench.poll();
         (bench, id)
     }
 
-    pub(crate) fn poll(&mut self) {
+    pub fn poll(&mut self) {
         self.gateway.on_polled(self.now, self.now, |_| false);
     }
 
     /// The node stands still for 9 s, and then finds input at the connection.
-    pub(crate) fn stall(&mut self, id: u64) {
+    pub fn stall(&mut self, id: u64) {
         self.now = self.now + Duration::from_secs(9);
         self.gateway.on_readable(id, self.now);
         self.poll();
     }
 
     /// Connects a client with the certificate of `user`.
-    pub(crate) fn connect(&mut self, port: Port, user: &str) -> u64 {
+    pub fn connect(&mut self, port: Port, user: &str) -> u64 {
         let name = Some(Name { cluster: "test".into(), who: Who::User(user.into()) });
         if port == Port::Binary {
             return self.connect_over(Channel::Tls(name), None);
@@ -110,28 +121,28 @@ impl Bench {
     }
 
     /// Connects a client of the binary port.
-    pub(crate) fn connect_over(&mut self, channel: Channel, secret: Option<Secret>) -> u64 {
+    pub fn connect_over(&mut self, channel: Channel, secret: Option<Secret>) -> u64 {
         self.last_id += 1;
         let connection = Handover { id: self.last_id, remote: ([127, 0, 0, 1], 9).into(), buffers: Buffers::default() };
         self.gateway.adopt(connection, channel, &Hello::of_client(String::new(), 0).with_secret(secret), self.now);
         self.last_id
     }
 
-    pub(crate) fn send(&mut self, id: u64, bytes: &[u8]) {
+    pub fn send(&mut self, id: u64, bytes: &[u8]) {
         self.gateway.on_readable(id, self.now);
         self.gateway.buffers(id).unwrap().append(bytes);
         self.serve(id);
     }
 
     /// Like `send`, but the socket still has more input afterwards.
-    pub(crate) fn send_part(&mut self, id: u64, bytes: &[u8]) {
+    pub fn send_part(&mut self, id: u64, bytes: &[u8]) {
         self.gateway.buffers(id).unwrap().append(bytes);
         self.gateway.process(id, &Node { machine: &self.machine, host: &self.host }, self.now);
         self.gateway.on_read(id, true, self.now);
     }
 
     /// Reads the key `k`.
-    pub(crate) fn get(&mut self, id: u64, port: Port) {
+    pub fn get(&mut self, id: u64, port: Port) {
         match port {
             Port::Binary => self.send(id, &request(1, RequestOp::Get { key: "k".into() })),
             _ => self.send(id, b"get k\r\n"),
@@ -139,7 +150,7 @@ impl Bench {
     }
 
     /// Watches the key `k`.
-    pub(crate) fn watch(&mut self, id: u64, port: Port) {
+    pub fn watch(&mut self, id: u64, port: Port) {
         let range = Range::of_prefix("k");
         let after = 0;
         match port {
@@ -154,17 +165,17 @@ impl Bench {
     }
 
     /// Another node sends a command on connection 3.
-    pub(crate) fn command(&mut self, question: u64, line: &str) {
+    pub fn command(&mut self, question: u64, line: &str) {
         self.command_under(Slot::ZERO, question, line);
     }
 
     /// The same for a command that the users of this slot have admitted.
-    pub(crate) fn command_under(&mut self, users_slot: Slot, question: u64, line: &str) {
+    pub fn command_under(&mut self, users_slot: Slot, question: u64, line: &str) {
         let node = &Node { machine: &self.machine, host: &self.host };
         self.gateway.on_peer_command(3, question, line.as_bytes(), users_slot, node, self.now);
     }
 
-    pub(crate) fn serve(&mut self, id: u64) {
+    pub fn serve(&mut self, id: u64) {
         let node = &Node { machine: &self.machine, host: &self.host };
         self.gateway.process(id, node, self.now);
         self.gateway.on_read(id, false, self.now);
@@ -181,7 +192,7 @@ impl Bench {
     }
 
     /// Runs a turn after this time.
-    pub(crate) fn pass(&mut self, span: Duration) {
+    pub fn pass(&mut self, span: Duration) {
         self.now = self.now + span;
         self.gateway.after_poll(self.now, 0);
         self.serve_resumed();
@@ -191,13 +202,13 @@ impl Bench {
     }
 
     /// Takes the requests that have reached the machine.
-    pub(crate) fn requests(&mut self) -> Vec<(RequestId, RequestOp)> {
+    pub fn requests(&mut self) -> Vec<(RequestId, RequestOp)> {
         let all = self.whole_requests().into_iter();
         all.map(|(id, request)| (id, request.op)).collect()
     }
 
     /// Like `requests`, but returns whole requests, with the client id and the number of each write.
-    pub(crate) fn whole_requests(&mut self) -> Vec<(RequestId, Request)> {
+    pub fn whole_requests(&mut self) -> Vec<(RequestId, Request)> {
         let request = |input| match input {
             TurnInput::Machine(Input::Client { id, request, .. }) => Some((id, request)),
             _ => None,
@@ -205,13 +216,13 @@ impl Bench {
         self.gateway.inputs().drain(..).filter_map(request).collect()
     }
 
-    pub(crate) fn reply(&mut self, id: RequestId, reply: Reply) {
+    pub fn reply(&mut self, id: RequestId, reply: Reply) {
         self.gateway.reply(id, reply, self.now);
         self.serve_resumed();
     }
 
     /// Writes all output of a connection.
-    pub(crate) fn output(&mut self, id: u64) -> Vec<u8> {
+    pub fn output(&mut self, id: u64) -> Vec<u8> {
         let mut written = Vec::new();
         while let Some(buffers) = self.gateway.buffers(id).filter(|buffers| !buffers.output.is_empty()) {
             buffers.output.write_to(&mut written).unwrap();
@@ -221,44 +232,44 @@ impl Bench {
         written
     }
 
-    pub(crate) fn text(&mut self, id: u64) -> String {
+    pub fn text(&mut self, id: u64) -> String {
         String::from_utf8_lossy(&self.output(id)).into_owned()
     }
 
     /// The socket accepts no output.
-    pub(crate) fn block(&mut self, id: u64) {
+    pub fn block(&mut self, id: u64) {
         self.gateway.buffers(id).unwrap().note_flush(Flush::Blocked, false, self.now);
         self.gateway.on_written(id, self.now);
     }
 
     /// Peers have this many unsent bytes.
-    pub(crate) fn hold(&mut self, output: usize) {
+    pub fn hold(&mut self, output: usize) {
         let held = Held { output, ..Held::default() };
         self.gateway.budget().update(&mut self.held_by_others, held);
     }
 
-    pub(crate) fn held(&mut self) -> Held {
+    pub fn held(&mut self) -> Held {
         self.gateway.budget().held()
     }
 
     /// Lets the machine measure that this many bytes are free.
-    pub(crate) fn set_free_memory(&mut self, bytes: u64) {
+    pub fn set_free_memory(&mut self, bytes: u64) {
         let memory = Input::Memory(Memory { limit: 1 << 30, used: (1 << 30) - bytes });
         self.machine.step(self.now, memory, &mut Vec::new());
     }
 
-    pub(crate) fn set_users(&mut self, text: &str) {
+    pub fn set_users(&mut self, text: &str) {
         self.gateway.set_users_file(text.parse().unwrap(), self.now);
     }
 
     /// The machine applies a table with these users.
-    pub(crate) fn set_table(&mut self, slot: Slot, users: &UserTable) {
+    pub fn set_table(&mut self, slot: Slot, users: &UserTable) {
         let config =
             ClusterConfig { users: users.text().into(), users_history: users.history(), ..ClusterConfig::default() };
         self.gateway.on_cluster_config(Arc::new(StoredConfig { slot, users_slot: slot, config }), self.now);
     }
 
-    pub(crate) fn is_open(&mut self, id: u64) -> bool {
+    pub fn is_open(&mut self, id: u64) -> bool {
         self.gateway.buffers(id).is_some()
     }
 }
@@ -286,12 +297,12 @@ impl Host for NoSockets {
 }
 
 /// A REQUEST frame.
-pub(crate) fn request(id: u64, op: RequestOp) -> Vec<u8> {
+pub fn request(id: u64, op: RequestOp) -> Vec<u8> {
     frame::encode_to_bytes(&Frame::Request(Request::without_session(op)), id).into()
 }
 
 /// The reply to a read that has found this value.
-pub(crate) fn found(value: &str) -> Reply {
+pub fn found(value: &str) -> Reply {
     let answer = Answer::Found(Versioned { value: Bytes::copy_from_slice(value.as_bytes()), created: 1, version: 1 });
     let slot = Slot(1);
     let revision = 1;
@@ -299,7 +310,7 @@ pub(crate) fn found(value: &str) -> Reply {
 }
 
 /// The frames in the output of a binary client, with their request ids. Text has none.
-pub(crate) fn frames(output: Vec<u8>) -> Vec<(u64, Frame)> {
+pub fn frames(output: Vec<u8>) -> Vec<(u64, Frame)> {
     let mut input = BytesMut::from(&output[..]);
     let next = || frame::next_frame(&mut input, FRAME_BYTES_MAX).ok()?;
     let decode = |(header, body): (frame::Header, Bytes)| (header.request_id, frame::decode(header, body).unwrap());

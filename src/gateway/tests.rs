@@ -4,7 +4,7 @@
 
 use crate::front::{Client, Counts, Event, Front, ProtocolSession, Shared, Table};
 use crate::limits::{CLIENT_IN_FLIGHT_MAX, HTTP_CONNECTIONS_MAX, NODE_COMMANDS_PER_TURN};
-use crate::testing::{Bench, found, frames, request};
+use crate::testing::{Bench, TestFront, found, frames, request};
 use crate::{Action, Held, Node, Port};
 use bytes::Bytes;
 use std::time::Duration;
@@ -17,11 +17,12 @@ const USERS: &str = "alice no-secret read\nbob no-secret\nroot no-secret admin\n
 
 /// A front that has no connections and no work.
 #[derive(Debug)]
-struct Idle(Counts);
+pub(crate) struct Idle(Counts);
 
-/// The front of a [`Bench`].
-pub(crate) fn new_front(_: &mut Shared) -> impl Front + use<> {
-    Idle(Counts::default())
+impl TestFront for Idle {
+    fn for_test(_: &mut Shared) -> Idle {
+        Idle(Counts::default())
+    }
 }
 
 impl Front for Idle {

@@ -244,9 +244,9 @@ mod tests {
     use super::*;
     use crate::flags::Arguments;
     use crate::limits::FILES_LOOKED_AT_EVERY;
-    use crate::test_ca::Authority;
     use clap::Parser;
     use std::time::UNIX_EPOCH;
+    use synod_client::tls::testing::Authority;
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
 

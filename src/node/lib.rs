@@ -78,14 +78,8 @@ pub mod signals;
 mod slab;
 mod socket;
 mod syncer;
-#[cfg(test)]
-#[path = "../client/tls/testing.rs"]
-mod test_ca;
 mod transport;
 pub mod users_file;
-
-#[cfg(test)]
-use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
 pub use secured_directory::{LessSecure, has_required_tls};

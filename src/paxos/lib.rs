@@ -232,6 +232,7 @@ pub mod recovery;
 pub mod replica;
 mod rounds;
 pub mod rules;
+#[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
 mod ticket;

@@ -51,11 +51,13 @@ pub mod slow_log;
 pub mod spec;
 pub mod subscribers;
 pub mod table;
+#[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod tracking;
+pub mod value;
 
 pub use commands::expiry::DATE_MS_MAX;
 pub use commands::hashes::sweep;

@@ -32,7 +32,6 @@
 //! | `network` | loss, delay and cuts |
 //! | `thresholds` | the sizes that a seed lowers, so that small data takes the paths of large data, and how often it does |
 //! | `clients` | the clients of all ports, and the operations that they draw |
-//! | [`redis`] | what Redis clients send, and the checker of their replies; torture uses them, too |
 //! | `operator`, `administrator` | changes of members and leaders, and of users and settings |
 //! | `faults` | the kinds of faults, their schedule and their effects |
 //! | `ending` | the last phases of a run: faults end, and every request must be served |
@@ -83,7 +82,6 @@ mod operator;
 pub mod options;
 pub mod prng;
 pub mod queue;
-pub mod redis;
 pub mod report;
 pub mod salvage;
 pub mod scenario;
@@ -99,9 +97,8 @@ pub use faults::disk_loss::foreign_backup::{plant_foreign_data, restore_foreign_
 pub use faults::{Fault, FaultSet, plan};
 pub use network::Host;
 pub use options::Options;
-pub use redis::CLIENTS_MAX as REDIS_CLIENTS_MAX;
 pub use report::transcript::{Line, LineKind, Transcript, Transit};
-pub use report::{Report, Violation, diagram, narrate, text};
+pub use report::{Report, Violation, narrate, text};
 pub use scenario::Scenario;
 pub use service::service_events;
 pub use thresholds::has_lowered_thresholds;

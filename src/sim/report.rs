@@ -1,6 +1,5 @@
 //! The result of a run: a violation, or counts and a digest over all events.
 
-pub mod diagram;
 mod mermaid;
 pub mod narrate;
 pub mod text;

@@ -10,6 +10,7 @@
 //!   `summary`: the figures of a run; `series`: the figures for each second. `meter`: CPU time and memory.
 //! * [`history`]: the format of histories. [`record`]: writes the history of a run. [`check`]: checks it for
 //!   linearizability.
+//! * [`redis`]: Redis clients and the checker of their replies, for the simulator and for torture.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
@@ -21,6 +22,7 @@ mod meter;
 pub mod plan;
 pub mod presets;
 pub mod record;
+pub mod redis;
 pub mod runner;
 pub mod script;
 mod series;

@@ -18,7 +18,7 @@ use schema::Document;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 const FLAGS: [&str; 4] = ["--api-listen", API_ADDRESS, "--redis-listen", REDIS_ADDRESS];
 

@@ -1,7 +1,7 @@
 //! Every command of `synod` with its default timeouts, 300 ms away from nodes that stand together, over 6 Mbit/s.
 
 use clap::CommandFactory;
-use synod::cli::Cli;
+use synod_cli::Cli;
 
 /// The commands that talk to no cluster, or only to one that they start themselves.
 const LOCAL: [&str; 14] = [

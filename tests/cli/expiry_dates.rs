@@ -8,7 +8,7 @@ use crate::support::{TestCluster, directory, launch_in, start_cluster, wait_for}
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// Long enough to write all files on a busy machine.
 const SHORT_MS: u64 = 8_000;

@@ -5,7 +5,7 @@ use crate::support::run::{Run, with_path};
 use crate::support::{PATIENCE, TLS, client, start_cluster};
 use synod::kv::Range;
 use synod::kv::command::VALUE_BYTES_MAX;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 #[test]
 fn the_recipe_of_the_manual_undoes_a_delete() {

@@ -1,7 +1,7 @@
 //! `make install` puts every file where shells, `man`, systemd and people look for it.
 
 use crate::support::directory;
-use crate::support::run::Run;
+use crate::support::run::{Run, SYNOD};
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
@@ -58,7 +58,7 @@ fn programs_pages_completions_and_the_unit_are_installed_below_the_prefix() {
     ] {
         assert!(read(path).contains(part), "{path}");
     }
-    for program in ["synod", "synodd"] {
+    for program in ["synod", "synodd", "synod-lab"] {
         let program = directory.path().join("usr/bin").join(program);
         let version = Command::new(&program).arg("--version").output().expect("it runs");
         assert!(version.status.success(), "{}", program.display());
@@ -81,10 +81,7 @@ fn planned(target: &str, variables: &[(&str, &str)]) -> String {
     let home = directory();
     let mut make = Command::new("make");
     make.args(["--dry-run", target]).current_dir(env!("CARGO_MANIFEST_DIR")).env("CARGO_HOME", home.path());
-    for name in ["MAKEFLAGS", "RUSTC_WRAPPER", "CARGO_BUILD_RUSTC_WRAPPER"] {
-        make.env_remove(name);
-    }
-    make.envs(variables.iter().copied()).run().ok().stdout
+    make.env_remove("MAKEFLAGS").envs(variables.iter().copied()).run().ok().stdout
 }
 
 #[test]
@@ -95,16 +92,6 @@ fn make_follows_cargo_target_dir() {
         let commands = planned(target, &[("CARGO_TARGET_DIR", &moved)]);
         assert!(commands.contains(&format!("\"{moved}/{profile}")), "{commands}");
     }
-}
-
-#[test]
-fn the_cluster_and_the_tests_share_one_build() {
-    let flags = |target| {
-        let commands = planned(target, &[]);
-        let after = commands.split_once("--locked").expect("a Cargo command").1;
-        Vec::from_iter(after.split_whitespace().take(4).map(String::from))
-    };
-    assert_eq!(flags("run-cluster"), flags("test"));
 }
 
 #[test]
@@ -130,7 +117,36 @@ fn missing_cxx_compiler_is_named() {
 }
 
 #[test]
-fn build_cache_replaces_the_wrapper() {
-    assert!(planned("build", &[]).contains("cold.toml"));
-    assert!(!planned("build", &[("RUSTC_WRAPPER", "sccache")]).contains("cold.toml"));
+fn missing_lab_program_is_named() {
+    let folder = directory();
+    let synod = folder.path().join("synod");
+    Command::new("cp").arg(SYNOD).arg(&synod).run().ok();
+    let lesson = |path: &Path| Command::new(&synod).args(["lesson", "--help"]).env("PATH", path).run();
+
+    lesson(folder.path()).reports(127, "`make lab` builds it");
+    let help = lesson(Path::new(SYNOD).parent().expect("a directory")).ok().stdout;
+    assert!(help.contains("Usage: synod lesson") && help.contains("--whole"), "{help}");
+}
+
+/// The packages that this Cargo command would compile, each with its features.
+fn compiled(arguments: &[&str]) -> String {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--offline", "--locked", "--edges=normal", "--format={p} {f}"]).args(arguments);
+    tree.current_dir(env!("CARGO_MANIFEST_DIR")).run().ok().stdout
+}
+
+#[test]
+fn run_cluster_compiles_no_simulator() {
+    let commands = planned("run-cluster", &[]);
+    let build = commands.lines().find_map(|line| line.split_once("--profile suite ")).expect("a Cargo command").1;
+    let packages = compiled(&Vec::from_iter(build.split(' ').filter(|word| *word != "--bins")));
+    assert!(packages.contains("synod-node") && !packages.contains("synod-sim"), "{packages}");
+}
+
+#[test]
+fn release_build_has_no_test_support() {
+    let packages = compiled(&[]);
+    let has_support = |line: &&str| line.split([' ', ',']).any(|word| word == "testing");
+    assert!(packages.contains("synod-sim"), "{packages}");
+    assert_eq!(packages.lines().find(has_support), None);
 }

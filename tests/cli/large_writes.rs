@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use synod::kv::{Range, WriteSpan};
 use synod::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served, frame};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// A node with one key in revision 1, and 3,000 more in the revisions 2 to 4.
 fn after_large_write() -> (TestCluster, Redis) {

@@ -5,7 +5,7 @@ use crate::support::run::Run;
 use crate::support::secured::Secured;
 use crate::support::start_cluster;
 use serde_json::json;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 fn lines(prefix: &str, keys: usize) -> String {
     String::from_iter((0..keys).map(|key| format!("{}\n", json!({ "key": format!("{prefix}{key}"), "value": "v" }))))

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixListener;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use synod_client::blocking::Client;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 use synod_proto::kv::{Action, Condition, Test, Txn};
 use tempfile::TempDir;
 

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 use synod::client::blocking::Client;
 use synod::client::{Options, asynchronous};
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_cluster::local::API_ADDRESS;
 
 fn command(endpoints: &str, pin: &str, arguments: &str) -> Command {
     let mut command = run::synod(arguments.split(' '));

@@ -26,7 +26,7 @@ fn collect_names(path: &Path, names: &mut BTreeSet<String>) {
 #[test]
 fn no_variable_of_the_commands_or_the_distribution_gets_a_warning() {
     let mut names = BTreeSet::new();
-    for path in ["src/cli", "src/command", "src/lab/cluster", "dist", "examples", "Makefile"] {
+    for path in ["src/cli", "src/command", "src/cluster", "dist", "examples", "Makefile"] {
         collect_names(&Path::new(env!("CARGO_MANIFEST_DIR")).join(path), &mut names);
     }
     assert!(names.contains("SYNOD_ENDPOINTS") && names.contains("SYNOD_IMAGE"), "{names:?}");

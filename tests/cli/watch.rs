@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 use synod::kv::{Action, Txn};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// Far longer than a watch needs to leave a node, and shorter than it waits for a list. The simulator checks the exact time.
 const LEAVES_WITHIN: Duration = Duration::from_secs(15);

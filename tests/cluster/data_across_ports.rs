@@ -10,7 +10,7 @@ use synod::client::blocking::{self, Cas};
 use synod::kv::{Action, Answer, Condition, Entry, Expect, Op, Range, SessionRef, Test, Ttl, Txn, TypedValue, Writer};
 use synod::paxos::LogTime;
 use synod::wire::{Code, Outcome, RequestOp, Served};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// The first `count` lines that `synod` prints.
 fn synod(cluster: &TestCluster, words: &[&str], count: usize) -> Vec<String> {

@@ -34,8 +34,8 @@ use std::time::Duration;
 use synod::kv::SessionRef;
 use synod::paxos::Slot;
 use synod::wire::{Code, Outcome, RequestOp};
-use synod_lab::cluster::local::ClusterError;
-use synod_lab::cluster::torture;
+use synod_cluster::local::ClusterError;
+use synod_cluster::torture;
 
 /// Clients that put unique keys until they are stopped.
 struct Writers {
@@ -172,7 +172,7 @@ fn a_node_with_a_diverged_state_stops_serving_until_it_restarts() {
     verify(&cluster).ok();
     let leader = cluster.wait_for_leader();
     let victim = cluster.ids().into_iter().find(|id| *id != leader).expect("three");
-    let has_all = |cluster: &synod_lab::cluster::LocalCluster| {
+    let has_all = |cluster: &synod_cluster::LocalCluster| {
         let applied = |id| cluster.status(id).map(|status| status["applied"].clone());
         applied(victim) == applied(leader)
     };

@@ -3,7 +3,7 @@
 use crate::support::redis::Redis;
 use crate::support::run::{Ran, Run, at_terminal, with_path};
 use crate::support::{SMALL, TestCluster, start_cluster};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 fn settings(cluster: &TestCluster, line: &str) -> Ran {
     cluster.synod(["settings"]).args(line.split_whitespace()).env("SYNOD_TIMEOUT", "30s").run()

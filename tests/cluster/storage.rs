@@ -102,7 +102,7 @@ fn snapshots_truncate_the_log_and_are_sent_to_lagging_nodes() {
     cluster.start_node(leader).expect("it starts again");
     put_large(&mut client, 260, 8);
     cluster.start_node(away).expect("it starts again");
-    let is_one = |cluster: &synod_lab::cluster::local::LocalCluster| {
+    let is_one = |cluster: &synod_cluster::local::LocalCluster| {
         let ids = cluster.ids().into_iter();
         let states: Vec<_> = ids
             .filter_map(|id| cluster.status(id))
@@ -149,7 +149,7 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     put_large(&mut client, 0, 60);
     let leader = cluster.wait_for_leader();
     let victim = cluster.ids().into_iter().find(|id| *id != leader).expect("three nodes");
-    let has_snapshot = |cluster: &synod_lab::cluster::LocalCluster| {
+    let has_snapshot = |cluster: &synod_cluster::LocalCluster| {
         let status = cluster.status(victim).unwrap_or_default();
         let has_all = cluster.status(leader).is_some_and(|own| own["applied"] == status["applied"]);
         has_all && status["snapshot_slot"].is_u64() && status["snapshot_taking"].is_null()
@@ -160,7 +160,7 @@ fn disk_corruption_is_repaired_at_run_time_and_at_start() {
     for (done, rotten) in [("snap-", ".snap"), ("wal-", ".log")].into_iter().enumerate() {
         let path = flip(&cluster, victim, rotten, 1 << 20);
         cluster.ask(victim, "scrub now").expect("the debug port answers");
-        let is_repaired = |cluster: &synod_lab::cluster::LocalCluster| {
+        let is_repaired = |cluster: &synod_cluster::LocalCluster| {
             let scrub = cluster.ask(victim, "json scrub").unwrap_or_default();
             let scrub: Option<serde_json::Value> = scrub.lines().find_map(|line| serde_json::from_str(line).ok());
             scrub.is_some_and(|scrub| scrub["repaired"] == done + 1 && scrub["damage"] == serde_json::json!([]))

@@ -71,7 +71,7 @@ impl Image {
         write(&path.join("builder/bin/cargo"), CARGO);
         fs::set_permissions(path.join("builder/bin/cargo"), fs::Permissions::from_mode(0o755)).unwrap();
         fs::create_dir(path.join("builder/programs")).unwrap();
-        for name in ["synod", "synodd"] {
+        for name in ["synod", "synodd", "synod-lab"] {
             fs::copy(programs().join(name), path.join("builder/programs").join(name)).unwrap();
         }
         for name in ["base", "builder"] {

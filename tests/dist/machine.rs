@@ -100,10 +100,7 @@ pub(crate) fn build_package(repository: &Path, directory: &Path) -> PathBuf {
 
 /// The same with the programs in `built`.
 pub(crate) fn build_package_of(built: &Path, repository: &Path, directory: &Path) -> PathBuf {
-    let mut make = Command::new("make");
-    make.current_dir(repository).args(["deb-file", "DEB_GZIP_LEVEL=1"]);
-    make.arg(format!("BUILT={}", built.display()));
-    run(make.arg(format!("DEB_DIR={}", directory.display())));
+    run(Command::new(repository.join("dist/deb/build")).args([built, directory]).env("DEB_GZIP_LEVEL", "1"));
     let mut files = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
     files.find(|file| file.extension().is_some_and(|extension| extension == "deb")).unwrap()
 }

@@ -14,8 +14,8 @@ use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::txn::TTL_MS_MAX;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request};
+use synod_cluster::local::REDIS_ADDRESS;
 use synod_engine::kv::testing::UNIX_MS;
-use synod_lab::cluster::local::REDIS_ADDRESS;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -213,7 +213,7 @@ fn a_cluster_serves_and_restarts_after_boundary_values() {
         assert_eq!(exchange(cluster.redis_address(node), &never), ":1\r\n+OK\r\n");
     }
     cluster.ask(leader, "snapshot").expect("the node replies");
-    let has_snapshot = |nodes: &synod_lab::cluster::local::LocalCluster| {
+    let has_snapshot = |nodes: &synod_cluster::local::LocalCluster| {
         let files = std::fs::read_dir(nodes.data_dir(leader)).expect("the data directory");
         let mut names = files.flatten().map(|file| file.file_name());
         names.any(|name| synod_engine::storage::snapshot::snapshot_of(&name.to_string_lossy()).is_some())

@@ -3,7 +3,7 @@
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{exchange, http_get, start_cluster};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const FLAGS: [&str; 6] = ["--quota", "256KiB", "--redis-listen", REDIS_ADDRESS, "--evict", "db=1,cache:,cache:a"];
 

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::{Expect, Range};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// More than a frame between nodes or an entry can hold.
 const LARGE_BYTES: usize = 5 << 20;

@@ -4,7 +4,7 @@ use crate::support::http::Request;
 use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{TestCluster, connect, http_get, start_cluster};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 const REFUSAL: &str = "limit of shop/: ";
 

@@ -16,7 +16,7 @@ use synod::kv::{
 };
 use synod::paxos::{LogTime, Slot};
 use synod::wire::{Outcome, RequestOp, Served};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS, SENTINEL_ADDRESS};
 
 const MIB: usize = 1 << 20;
 const TOO_LARGE: ActionAnswer = ActionAnswer::Failed(ActionError::TooLarge);

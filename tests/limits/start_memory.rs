@@ -4,7 +4,7 @@ use crate::support::redis::Redis;
 use crate::support::{SYNODD, TestCluster, start_wrapped_cluster};
 use std::path::PathBuf;
 use std::process::Command;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 use tempfile::TempDir;
 
 const VALUES: u64 = 200;

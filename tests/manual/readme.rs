@@ -120,7 +120,7 @@ fn the_page_stays_short() {
 /// `make test-recipes` selects its tests by this name.
 mod recipes {
     use super::*;
-    use synod_lab::cluster::local::API_ADDRESS;
+    use synod_cluster::local::API_ADDRESS;
 
     #[test]
     #[ignore = "needs Python: make test-recipes"]

@@ -5,7 +5,7 @@ use crate::support::{PATIENCE, TestCluster, http_get as get, start_cluster, star
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
-use synod_lab::cluster::local::LocalCluster;
+use synod_cluster::local::LocalCluster;
 
 const MONITORING: &str = include_str!("../../docs/operations.md");
 pub(crate) const RULES: &str = include_str!("../../dist/synod-rules.yml");

@@ -13,8 +13,8 @@ use synod::kv::{SessionRef, Writer};
 use synod::paxos::{LogTime, NodeId, Slot};
 use synod::tls::{Credentials, Expected, Files, Session};
 use synod::wire::{Outcome, RequestOp, Served};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_engine::kv::testing::put_of;
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_node::certs::Holder;
 
 const PAGE: &str = include_str!("../../docs/troubleshooting.md");

@@ -4,7 +4,7 @@ use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{TestCluster, exchange, start_cluster, wait_for};
 use serde_json::{Value, json};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 fn start(nodes: u16, flags: &[&str]) -> TestCluster {
     let ports = ["--redis-listen", REDIS_ADDRESS, "--api-listen", API_ADDRESS, "--redis-timeout", "40s"];

@@ -78,7 +78,7 @@ fn the_page_has_each_node_carry_out_its_commands() {
 #[test]
 fn two_nodes_duel_and_the_cluster_recovers() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
-    let round = |nodes: &synod_lab::cluster::local::LocalCluster| {
+    let round = |nodes: &synod_cluster::local::LocalCluster| {
         let status = nodes.status(3)?;
         status["promised"].as_str()?.split('.').next()?.parse::<u64>().ok()
     };

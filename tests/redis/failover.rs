@@ -17,7 +17,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_cluster::local::API_ADDRESS;
 
 const LIBRARIES: [Library; 5] = [Library::Celery, Library::Sidekiq, Library::BullMq, Library::Rq, Library::Writes];
 /// How long all applications work before a fault hits them.

@@ -2,7 +2,7 @@
 
 use crate::support::redis::Redis;
 use crate::support::start_cluster;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 #[test]
 fn flag_forbids_every_flush() {

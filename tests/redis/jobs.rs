@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::mpsc;
 use std::time::Duration;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const DRAINS: &str = "handing out no more jobs";
 const FLAGS: [&str; 4] = ["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "40s"];

@@ -3,7 +3,7 @@
 use crate::support::redis::Redis;
 use crate::support::{connect, start_cluster};
 use std::io::{BufRead, BufReader, Write};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 #[test]
 fn flag_selects_the_events_from_the_start() {

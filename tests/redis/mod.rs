@@ -30,7 +30,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
-use synod_lab::cluster::local::{LocalCluster, REDIS_ADDRESS};
+use synod_cluster::local::{LocalCluster, REDIS_ADDRESS};
 use synod_redis_front::command::table;
 
 /// The reply to the command that ends each exchange.

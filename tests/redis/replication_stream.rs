@@ -14,7 +14,7 @@ use crate::support::{TestCluster, connect, read_some, start_cluster};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 use synod_redis::table;
 use synod_redis::testing::{Value, unix_ms};
 

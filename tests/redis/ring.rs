@@ -8,7 +8,7 @@ use crate::support::{TestCluster, directory, start_default_cluster, wait_for};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{ChildStdout, Command, Stdio};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 const PAGE: &str = include_str!("../../docs/sharding.md");
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients/ring.py");

@@ -5,7 +5,7 @@ use crate::support::start_cluster;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const FLAGS: [&str; 6] = ["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "40s", "--buffer-bytes", "32MiB"];
 const MESSAGE_BYTES: usize = 100_000;

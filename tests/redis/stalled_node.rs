@@ -5,7 +5,7 @@ mod slow {
     use crate::support::start_cluster;
     use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
     use std::time::Duration;
-    use synod_lab::cluster::local::REDIS_ADDRESS;
+    use synod_cluster::local::REDIS_ADDRESS;
 
     /// Nearly as many as a node accepts by default, and many times the events of one poll.
     const CLIENTS: usize = 9_000;

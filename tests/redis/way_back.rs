@@ -6,7 +6,7 @@ use super::real_server::Server;
 use crate::support::redis::resp;
 use crate::support::run::{Ran, Run};
 use crate::support::{TestCluster, start_cluster};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 impl Server {
     fn copy_from(&self, cluster: &TestCluster) -> Ran {

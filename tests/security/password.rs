@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS, SENTINEL_ADDRESS};
 
 /// Short enough for a warning. Its quotes and its last blank are part of it.
 const PASSWORD: &str = "\"hunter $ä\" ";

@@ -12,8 +12,8 @@ use synod::client::blocking::Client;
 use synod::client::{Options, Security};
 use synod::paxos::NodeId;
 use synod_client::probe::Stream;
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_gateway::access::{Reuse, User, UserTable};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_node::certs::Holder;
 
 /// The exit code of a command that was certainly not carried out.

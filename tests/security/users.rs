@@ -17,7 +17,7 @@ use synod::client::blocking::{Client, Error};
 use synod::client::{Options, Security};
 use synod::paxos::NodeId;
 use synod::tls::{Credentials, Expected, Files, Session};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_node::certs::Holder;
 
 /// The exit code of a command that was certainly not carried out.

@@ -217,7 +217,7 @@ fn if_all_syncs_take_longer_than_an_election_timeout_a_leader_stays_and_another_
     }
 }
 
-/// CONTRIBUTING.md shows this test as the example of a scenario.
+/// docs/internals/extending.md shows this test as the example of a scenario.
 #[test]
 fn a_lease_outlives_its_leader_and_then_expires() {
     let seed = 1;

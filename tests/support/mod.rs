@@ -62,8 +62,8 @@ use synod::client::blocking::Client;
 use synod::kv::Writer;
 use synod::wire::frame;
 use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp};
+use synod_cluster::local::{ClusterError, LocalCluster, Options};
 use synod_engine::machine::QUEUE_WAIT_MAX;
-use synod_lab::cluster::local::{ClusterError, LocalCluster, Options};
 use synod_node::certs::Holder;
 
 /// The node of this build.

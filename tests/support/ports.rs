@@ -1,6 +1,6 @@
 //! Ports that no other test uses, also while a test's nodes are down, and also in other test programs.
 
-use synod_lab::cluster::temporary::Reservation;
+use synod_cluster::temporary::Reservation;
 
 /// The ports of a cluster with up to ten nodes.
 pub struct Ports {

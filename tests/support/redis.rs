@@ -4,7 +4,7 @@ use super::{TestCluster, read_some};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use synod_lab::cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
+use synod_cluster::local::{REDIS_ADDRESS, SENTINEL_ADDRESS};
 use synod_redis::testing::Value;
 
 /// The flags that open the Redis and Sentinel ports.

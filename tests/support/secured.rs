@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use synod::client::blocking::Client;
 use synod::client::{Options, Security};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 use synod_gateway::access::{Reuse, UserTable, UserTableError};
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// A script that does enough work to enter the slow log, and then increments its key.
 pub const SLOW_SCRIPT: &str = "for i = 1, 250000 do end return redis.call('incr', KEYS[1])";

@@ -26,8 +26,8 @@ use support::redis::Redis;
 use support::run::Run;
 use support::{TestCluster, start_cluster_of};
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_lab::cluster::LocalCluster;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::LocalCluster;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// Time limit for a node to start, catch up and vote, on a busy machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

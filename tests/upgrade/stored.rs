@@ -14,7 +14,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::PoisonError;
 use std::{env, fs};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// From protocol version 7 on, a string of this length has a digest for each page.
 const PAGED_BYTES: usize = 20 << 10;

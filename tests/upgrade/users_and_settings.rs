@@ -8,7 +8,7 @@ use crate::support::{SMALL, TLS, TestCluster, directory, start_cluster_of};
 use crate::{NEWEST, TURN, launch, restart, start, stop, versions};
 use std::fs;
 use std::sync::PoisonError;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const PORTS: [&str; 5] = ["--redis-listen", REDIS_ADDRESS, "--redis-plaintext", "--redis-timeout", "20s"];
 const SETTINGS: [&str; 4] = ["--evict", "db=1", "--redis-flush", "off"];

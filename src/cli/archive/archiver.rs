@@ -10,7 +10,7 @@ use super::files;
 use super::frames::Frames;
 use super::retention::Retention;
 use super::writer::{self, Writer};
-use crate::cli::{CliError, CliResult, Exit, Global, Output};
+use crate::{CliError, CliResult, Exit, Global, Output};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

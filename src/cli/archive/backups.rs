@@ -3,8 +3,8 @@
 use super::feed::now;
 use super::files::check_space;
 use super::writer::{Writer, publish, remove_all};
-use crate::cli::backup_file::Written;
-use crate::cli::{Global, backup};
+use crate::backup_file::Written;
+use crate::{Global, backup};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};

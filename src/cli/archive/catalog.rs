@@ -1,7 +1,7 @@
 //! What an archive holds and lacks, according to its names and the headers of its backups.
 
 use super::files;
-use crate::cli::Exit;
+use crate::Exit;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind};
@@ -16,12 +16,12 @@ use synod_paxos::Slot;
 const OVERDUE_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The histories of an archive, oldest first. There is at least one.
-pub(in crate::cli) struct Catalog {
-    pub(in crate::cli) histories: Vec<History>,
+pub(crate) struct Catalog {
+    pub(crate) histories: Vec<History>,
 }
 
 /// Folders that continue each other.
-pub(in crate::cli) struct History {
+pub(crate) struct History {
     /// The name and the path of the first folder.
     pub(super) name: FolderName,
     pub(super) path: PathBuf,
@@ -45,9 +45,9 @@ pub(super) struct LogFile {
 
 /// Something that an archive lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Finding {
+pub(crate) struct Finding {
     pub(super) kind: Kind,
-    pub(in crate::cli) words: String,
+    pub(crate) words: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(super) enum Kind {
 
 impl Catalog {
     /// Reads an archive. If `path` is one of its folders, the catalog has only the history of that folder.
-    pub(in crate::cli) fn read(path: &Path) -> io::Result<Catalog> {
+    pub(crate) fn read(path: &Path) -> io::Result<Catalog> {
         let usage = |words: String| io::Error::new(ErrorKind::InvalidInput, words);
         let only = path.file_name().and_then(|name| FolderName::parse(name.to_str()?));
         let root = match only.and(path.parent()) {
@@ -86,7 +86,7 @@ impl Catalog {
     }
 
     /// All that can be found without reading the log files.
-    pub(in crate::cli) fn findings(&self) -> Vec<Finding> {
+    pub(crate) fn findings(&self) -> Vec<Finding> {
         let mut findings = self.histories[0].findings();
         for (old, new) in self.histories.iter().zip(&self.histories[1..]) {
             findings.push(Finding::of_break(&old.name, old.end(), &new.name, new.beginning()));
@@ -160,7 +160,7 @@ impl History {
     }
 
     /// The first point that can be restored, or without a backup the beginning of the log.
-    pub(in crate::cli) fn beginning(&self) -> RestorePoint {
+    pub(crate) fn beginning(&self) -> RestorePoint {
         let point =
             self.backups.first().map(|backup| backup.point).or(self.logs.first().map(|log| log.name.end.point()));
         point.unwrap_or(RestorePoint { revision: 0, unix_ms: self.name.unix_ms })
@@ -171,7 +171,7 @@ impl History {
     }
 
     /// The last point of which there is a file.
-    pub(in crate::cli) fn end(&self) -> RestorePoint {
+    pub(crate) fn end(&self) -> RestorePoint {
         match self.backups.last() {
             Some(backup) => self.end_from(backup),
             None => self.log_end().map_or(self.beginning(), |end| end.point()),
@@ -293,7 +293,7 @@ impl Finding {
     }
 
     /// The exit code for the worst of these findings.
-    pub(in crate::cli) fn code(findings: &[Finding]) -> Exit {
+    pub(crate) fn code(findings: &[Finding]) -> Exit {
         let code = |finding: &Finding| match finding.kind {
             Kind::Pending => Exit::Done,
             Kind::Gap | Kind::OtherCluster | Kind::Rewound => Exit::No,
@@ -302,7 +302,7 @@ impl Finding {
         findings.iter().map(code).max().unwrap_or(Exit::Done)
     }
 
-    pub(in crate::cli) fn as_json(&self) -> Value {
+    pub(crate) fn as_json(&self) -> Value {
         let kind = match self.kind {
             Kind::Pending => "pending",
             Kind::Gap => "gap",

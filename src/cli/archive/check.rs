@@ -3,7 +3,7 @@
 use super::catalog::{Catalog, Finding, History, Kind, LogFile};
 use super::files::check_space;
 use super::replay::walk;
-use crate::cli::{CliResult, Exit, Global, Output};
+use crate::{CliResult, Exit, Global, Output};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io;

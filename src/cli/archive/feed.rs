@@ -1,7 +1,7 @@
 //! Gets entries from a node with the debug command `entries`.
 
 use super::frames::{Frames, Part};
-use crate::cli::Global;
+use crate::Global;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use super::catalog::{Catalog, History};
 use super::point::misdated;
 use super::replay::{Halt, Visitor, begin_loading, play};
-use crate::cli::{CliError, CliResult, Exit};
+use crate::{CliError, CliResult, Exit};
 use std::fs::File;
 use synod_client::ClusterId;
 use synod_command::console::ProgressLine;
@@ -14,7 +14,7 @@ use synod_engine::storage::snapshot::Loading;
 
 impl Catalog {
     /// The history of `cluster` that has `target`, or else its first one. Fails if the cluster has lost a part of it.
-    pub(in crate::cli) fn living_history(&self, cluster: Option<ClusterId>, target: Target) -> CliResult<&History> {
+    pub(crate) fn living_history(&self, cluster: Option<ClusterId>, target: Target) -> CliResult<&History> {
         let is_own = |history: &&History| cluster.is_none_or(|cluster| cluster.get() == history.name.cluster_id);
         let own = Vec::from_iter(self.histories.iter().filter(is_own));
         if own.is_empty() {
@@ -35,15 +35,12 @@ impl Catalog {
 
 impl History {
     /// Begins to load each backup that has no change from after `target`, newest first.
-    pub(in crate::cli) fn load_backups_before(
-        &self,
-        target: Target,
-    ) -> impl Iterator<Item = Result<Loading<File>, OpenError>> {
+    pub(crate) fn load_backups_before(&self, target: Target) -> impl Iterator<Item = Result<Loading<File>, OpenError>> {
         self.backups.iter().rev().filter(move |backup| !target.precedes(backup.point)).map(begin_loading)
     }
 
     /// Applies the log until the replay is done, or the log ends. Returns the damage that has ended it early.
-    pub(in crate::cli) fn play_to_end(
+    pub(crate) fn play_to_end(
         &self,
         replay: &mut Replay,
         progress: &mut ProgressLine,
@@ -59,7 +56,7 @@ impl History {
     }
 
     /// Fails if a replay has stopped before an entry that is dated after `target` only because a clock was ahead.
-    pub(in crate::cli) fn check_stop(&self, replay: &Replay, target: Target) -> CliResult<()> {
+    pub(crate) fn check_stop(&self, replay: &Replay, target: Target) -> CliResult<()> {
         let (Target::Date(target_ms), Some(entry_ms)) = (target, replay.later_ms) else { return Ok(()) };
         let logs = Vec::from_iter(self.logs.iter().map(|log| log.name));
         if may_stop_too_early(&logs, replay.state.applied(), target_ms, entry_ms) {

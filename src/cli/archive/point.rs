@@ -4,7 +4,7 @@
 
 use super::catalog::{Catalog, Finding, History, Kind};
 use super::replay::{Halt, load_before, play};
-use crate::cli::{CliError, CliResult, Exit};
+use crate::{CliError, CliResult, Exit};
 use std::ops::ControlFlow;
 use std::slice;
 use synod_command::console::ProgressLine;
@@ -15,16 +15,16 @@ use synod_engine::storage::snapshot::Header;
 use synod_paxos::Slot;
 use synod_proto::kv::details::format_date;
 
-pub(in crate::cli) struct Restored {
-    pub(in crate::cli) state: State,
+pub(crate) struct Restored {
+    pub(crate) state: State,
     /// The header of the backup that the replay began with.
-    pub(in crate::cli) origin: Header,
+    pub(crate) origin: Header,
     /// Without a target: the state has every write that was acknowledged before this Unix time.
-    pub(in crate::cli) complete_unix_ms: Option<u64>,
+    pub(crate) complete_unix_ms: Option<u64>,
 }
 
 /// The state at `target`, or at the end of the archive. Damaged backups are passed over, and added to `findings`.
-pub(in crate::cli) fn restore(
+pub(crate) fn restore(
     catalog: &Catalog,
     target: Option<Target>,
     findings: &mut Vec<Finding>,
@@ -127,7 +127,7 @@ fn choose(histories: &[History], target: Option<Target>) -> CliResult<usize> {
 }
 
 /// Why a time is refused, if the entry after `revision` is dated well after its file.
-pub(in crate::cli) fn misdated(revision: u64, entry_ms: u64) -> String {
+pub(crate) fn misdated(revision: u64, entry_ms: u64) -> String {
     format!(
         "a clock was wrong, so later writes may belong to that time: the entry after revision {revision} is dated {}, well \
          after its file was written; find the revision with `synod history`, and give that to --at",

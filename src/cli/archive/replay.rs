@@ -14,7 +14,7 @@ use synod_engine::storage::{Disk, OpenError};
 use synod_paxos::Slot;
 
 /// Sees the state after each entry, and may end the replay.
-pub(in crate::cli) type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut ProgressLine) -> ControlFlow<()>;
+pub(crate) type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut ProgressLine) -> ControlFlow<()>;
 
 /// Why a replay has ended before its target, and before the end of the log.
 pub(super) enum Halt {
@@ -138,7 +138,7 @@ fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut ProgressLine, vi
 
 /// Replays a history from a backup before `from`, or else from the first one. After damage, it goes on with the next
 /// backup. Returns the first and the last point of each stretch that can be restored.
-pub(in crate::cli) fn walk(
+pub(crate) fn walk(
     history: &History,
     from: Option<Target>,
     findings: &mut Vec<Finding>,

@@ -132,7 +132,7 @@ mod tests {
     use std::fs;
     use synod_engine::archive::BACKUP_NAME;
 
-    const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/fixtures/archive-0.8.0");
+    const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/released/fixtures/archive-0.8.0");
 
     #[test]
     fn a_folder_is_deleted_only_if_the_next_backup_is_old_and_intact() {

@@ -121,7 +121,7 @@ fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
 fn behind_a_load_balancer_each_node_is_judged_by_its_own_status() {
     let balancer = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let line = format!("synod --timeout 60s --endpoints {} status", balancer.local_addr().expect("bound"));
-    let cli = crate::cli::args::parse(&Vec::from_iter(line.split(' ').map(Into::into))).expect("it parses");
+    let cli = crate::args::parse(&Vec::from_iter(line.split(' ').map(Into::into))).expect("it parses");
     std::thread::spawn(move || {
         for (node, stream) in [1, 1, 1, 1, 1, 2].into_iter().zip(balancer.incoming().flatten()) {
             std::thread::spawn(move || serve(stream, node));

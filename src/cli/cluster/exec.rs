@@ -5,16 +5,16 @@
 //! `docs/reference/cli.md` has the rules that users see.
 
 use super::script::Processes;
-use crate::cli::job::{self, GRACE, Guarded, Limit};
-use crate::cli::{CliResult, Exit, Global};
+use crate::job::{self, GRACE, Guarded, Limit};
+use crate::{CliResult, Exit, Global};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, io, thread};
+use synod_cluster::LocalCluster;
+use synod_cluster::run::{ClusterArgs, LogPrinter, report, start_ready};
 use synod_command::console::signals::Catcher;
 use synod_command::console::{print_error, print_note};
-use synod_lab::cluster::LocalCluster;
-use synod_lab::cluster::run::{ClusterArgs, LogPrinter, report, start_ready};
 use synod_platform::boottime;
 use synod_workload::script::Program;
 

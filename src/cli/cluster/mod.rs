@@ -1,6 +1,6 @@
 //! `synod cluster`: a local cluster, which can run a `script`, a shell command (`exec`), or both.
 //!
-//! Not here: the nodes' processes, the cluster that runs until Ctrl-C, and `--torture` ([`synod_lab::cluster`]).
+//! Not here: the nodes' processes, the cluster that runs until Ctrl-C, and `--torture` ([`synod_cluster`]).
 
 mod exec;
 mod script;
@@ -8,9 +8,9 @@ mod script;
 use super::mistakes::CLUSTER_TIP;
 use super::{CliError, CliResult, Global, load};
 use std::collections::BTreeMap;
+use synod_cluster::run::{self, ClusterArgs};
+use synod_cluster::temporary::{Directory, Reservation, stop_when_abandoned};
 use synod_command::render::quote;
-use synod_lab::cluster::run::{self, ClusterArgs};
-use synod_lab::cluster::temporary::{Directory, Reservation, stop_when_abandoned};
 
 pub(super) fn execute(global: &Global, args: &ClusterArgs) -> CliResult {
     let mut args = args.clone();

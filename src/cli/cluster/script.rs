@@ -1,13 +1,13 @@
 //! `synod cluster --run FILE`: runs a script against a local cluster, whose nodes the script may kill and start.
 
-use crate::cli::{CliError, CliResult, Exit, Global, load};
+use crate::{CliError, CliResult, Exit, Global, load};
 use std::io;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use synod_client::ReadsFrom;
+use synod_cluster::LocalCluster;
+use synod_cluster::run::{ClusterArgs, LogPrinter, options, report, wait_quietly};
 use synod_command::console::print_error;
-use synod_lab::cluster::LocalCluster;
-use synod_lab::cluster::run::{ClusterArgs, LogPrinter, options, report, wait_quietly};
 use synod_paxos::NodeId;
 use synod_workload::runner::NodeControl;
 use synod_workload::script::Program;

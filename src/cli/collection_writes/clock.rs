@@ -1,8 +1,8 @@
 //! The cluster's Unix time, by which its keys expire. This machine's clock may be wrong.
 
 use super::entry::unix_ms;
-use crate::cli::Global;
-use crate::cli::diagnosis::STATUS_TIMEOUT;
+use crate::Global;
+use crate::diagnosis::STATUS_TIMEOUT;
 use serde_json::Value;
 use std::time::Duration;
 use synod_client::blocking::{Client, Error};
@@ -14,20 +14,20 @@ use synod_proto::wire::{RequestOp, Served};
 
 /// One reading of a node's wall clock, which runs on from there.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Clock {
+pub(crate) struct Clock {
     unix_ms: u64,
     read_at: Duration,
 }
 
 impl Clock {
     /// Asks the client's node.
-    pub(in crate::cli) fn read(client: &mut Client) -> Result<Clock, Error> {
+    pub(crate) fn read(client: &mut Client) -> Result<Clock, Error> {
         Ok(Clock::of(&status(client)?))
     }
 
     /// The date by a majority of the clocks, which only a leader knows. Dates in a file need it, because they outlive the node
     /// that gave them. If the leader cannot be asked, this is the time of the client's node.
-    pub(in crate::cli) fn read_majority(global: &Global, client: &mut Client) -> Result<Clock, Error> {
+    pub(crate) fn read_majority(global: &Global, client: &mut Client) -> Result<Clock, Error> {
         let own = status(client)?;
         let own_clock = Clock::of(&own);
         if own.is_leader() {
@@ -42,7 +42,7 @@ impl Clock {
         Clock { unix_ms: status.clock_unix_ms.unwrap_or_else(unix_ms), read_at: boottime() }
     }
 
-    pub(in crate::cli) fn unix_ms(self) -> u64 {
+    pub(crate) fn unix_ms(self) -> u64 {
         self.unix_ms.saturating_add((boottime() - self.read_at).as_millis() as u64)
     }
 }

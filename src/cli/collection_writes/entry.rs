@@ -8,19 +8,19 @@ use synod_redis::dump::Content;
 
 /// A key to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Entry {
-    pub(in crate::cli) key: Bytes,
-    pub(in crate::cli) content: Content,
-    pub(in crate::cli) ttl: Ttl,
+pub(crate) struct Entry {
+    pub(crate) key: Bytes,
+    pub(crate) content: Content,
+    pub(crate) ttl: Ttl,
 }
 
 impl Entry {
-    pub(in crate::cli) fn has_field_ttls(&self) -> bool {
+    pub(crate) fn has_field_ttls(&self) -> bool {
         matches!(self.content, Content::ExpiringHash(_))
     }
 
     /// The length of the value, or of all elements.
-    pub(in crate::cli) fn value_bytes(&self) -> usize {
+    pub(crate) fn value_bytes(&self) -> usize {
         match &self.content {
             Content::String(value) => value.len(),
             Content::Collection(_, elements) => elements.bytes() as usize,
@@ -29,7 +29,7 @@ impl Entry {
     }
 
     /// Checks the limits of the store. The builder of a collection has checked its elements.
-    pub(in crate::cli) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         match (self.key.len(), self.value_bytes()) {
             (0, _) => Err("the key is empty".into()),
             (bytes, _) if bytes > KEY_BYTES_MAX => Err(format!("the key has {bytes} bytes, at most {KEY_BYTES_MAX}")),
@@ -42,7 +42,7 @@ impl Entry {
 }
 
 #[expect(clippy::disallowed_methods, reason = "keys expire at dates")]
-pub(in crate::cli) fn unix_ms() -> u64 {
+pub(crate) fn unix_ms() -> u64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
     since_epoch.map_or(0, |time| time.as_millis() as u64)
 }

@@ -16,8 +16,8 @@ use super::loads::{Loads, has_large_element};
 use super::requests::{LeaderAnswer, Requests, Stop, number, over_quota, refusal, write};
 use super::space::{Fit, disk_capacity, is_cached};
 use super::usage::{load_usage, overheads_of, usage_max};
-use crate::cli::Global;
-use crate::cli::diagnosis::STATUS_TIMEOUT;
+use crate::Global;
+use crate::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
 use std::io;
 use std::num::NonZeroU64;
@@ -47,7 +47,7 @@ const NO_DISK_SPACE: &str = "the disks have no space for both the old and the ne
 static RUN: LazyLock<String> = LazyLock::new(|| format!("-{:08x}", fastrand::u32(..)));
 
 /// How the write of a collection has ended.
-pub(in crate::cli) enum Outcome {
+pub(crate) enum Outcome {
     /// The key has got all its content in this revision.
     Moved(u64),
     /// It was written in place, or has expired or been evicted on the way.
@@ -65,7 +65,7 @@ pub(in crate::cli) enum Outcome {
 
 /// Which keys may be written in place, if they cannot have a staging key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::cli) enum InPlace {
+pub(crate) enum InPlace {
     /// Those that lose nothing if the write stops halfway: absent keys, and those in a cache.
     WithoutLoss,
     Any,
@@ -81,7 +81,7 @@ enum Staged {
 }
 
 /// Writes large collections, one at a time.
-pub(in crate::cli) struct Replacer {
+pub(crate) struct Replacer {
     global: Global,
     /// The usage that the disks can hold; `None`: the nodes were not asked yet. A silent node makes asking slow.
     disk_capacity: Option<u64>,
@@ -100,7 +100,7 @@ pub(in crate::cli) struct Replacer {
 }
 
 impl Replacer {
-    pub(in crate::cli) fn new(global: &Global) -> io::Result<Replacer> {
+    pub(crate) fn new(global: &Global) -> io::Result<Replacer> {
         Ok(Replacer {
             global: global.clone(),
             disk_capacity: None,
@@ -115,12 +115,7 @@ impl Replacer {
     }
 
     /// Writes a collection. `is_if_absent`: a key that exists is kept.
-    pub(in crate::cli) fn write(
-        &mut self,
-        entry: &Entry,
-        is_if_absent: bool,
-        in_place: InPlace,
-    ) -> io::Result<Outcome> {
+    pub(crate) fn write(&mut self, entry: &Entry, is_if_absent: bool, in_place: InPlace) -> io::Result<Outcome> {
         let mut is_incomplete = false;
         self.begin(is_if_absent, None);
 
@@ -149,7 +144,7 @@ impl Replacer {
 
     /// Writes a collection in one revision or not at all, on condition that its key has `version`; 0: it is absent.
     /// `None`: it replaces whatever the key holds.
-    pub(in crate::cli) fn write_whole(&mut self, entry: &Entry, version: Option<u64>) -> io::Result<Outcome> {
+    pub(crate) fn write_whole(&mut self, entry: &Entry, version: Option<u64>) -> io::Result<Outcome> {
         self.begin(version == Some(0), Some(version.unwrap_or(0)));
         let end = match self.stage_and_move(entry) {
             Ok(Staged::Ended(outcome)) => return Ok(outcome),

@@ -11,21 +11,21 @@ use synod_redis::layout::Kind;
 use synod_redis::leader_load::with_ttl;
 
 /// Bytes of keys and values in one write. A single string or element may be larger.
-pub(in crate::cli) const BATCH_BYTES: usize = 256 << 10;
+pub(crate) const BATCH_BYTES: usize = 256 << 10;
 /// Fields in one load of a hash with TTLs. The leader runs it within the limits of a Redis command.
-pub(in crate::cli) const EXPIRING_FIELDS_MAX: usize = 500;
+pub(crate) const EXPIRING_FIELDS_MAX: usize = 500;
 
 /// The loads of an entry; none for a string. The first one has the TTL. The caller sets their conditions.
-pub(in crate::cli) struct Loads<'a> {
+pub(crate) struct Loads<'a> {
     entry: &'a Entry,
     /// The number of elements in earlier loads, counted [`in_write_order`].
     done: usize,
     /// Bytes of the next load. A hash with TTLs ignores this, because the limits of a Redis command apply to it.
-    pub(in crate::cli) bytes_max: usize,
+    pub(crate) bytes_max: usize,
 }
 
 impl Loads<'_> {
-    pub(in crate::cli) fn of(entry: &Entry) -> Loads<'_> {
+    pub(crate) fn of(entry: &Entry) -> Loads<'_> {
         Loads { entry, done: 0, bytes_max: BATCH_BYTES }
     }
 
@@ -92,7 +92,7 @@ impl Iterator for Loads<'_> {
 }
 
 /// Whether a single element exceeds the usual size of a load.
-pub(in crate::cli) fn has_large_element(entry: &Entry) -> bool {
+pub(crate) fn has_large_element(entry: &Entry) -> bool {
     let elements = match &entry.content {
         Content::String(_) => return false,
         Content::Collection(_, elements) => elements,
@@ -108,7 +108,7 @@ fn element_bytes((subkey, value, index): &Indexed<'_>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::collection_writes::requests::write;
+    use crate::collection_writes::requests::write;
     use synod_proto::kv::command::VALUE_BYTES_MAX;
     use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
     use synod_redis::dump::{Builder, Element};

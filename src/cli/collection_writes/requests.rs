@@ -1,7 +1,7 @@
 //! The requests that an import or undo sends one at a time, because each depends on the answer before it.
 
 use super::loads::BATCH_BYTES;
-use crate::cli::Global;
+use crate::Global;
 use bytes::Bytes;
 use std::io;
 use std::ops::RangeInclusive;
@@ -28,13 +28,13 @@ const QUOTA_PER_LOAD: u64 = 16;
 const SENDS_MAX: u32 = 3;
 
 /// Why a request has no answer.
-pub(in crate::cli) enum Stop {
+pub(crate) enum Stop {
     Request(End),
     Io(io::Error),
 }
 
 /// How a [`LeaderLoad`] has ended. Only with `Replies` can it have changed anything.
-pub(in crate::cli) enum LeaderAnswer {
+pub(crate) enum LeaderAnswer {
     /// The reply of each of its commands, in RESP.
     Replies(Vec<Bytes>),
     /// The key to move no longer has its version.
@@ -45,7 +45,7 @@ pub(in crate::cli) enum LeaderAnswer {
 
 /// Counts the times that one write has timed out, and was then settled as never run.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct LostSends {
+pub(crate) struct LostSends {
     count: u32,
     /// The attempts of all those sends.
     tries: u32,
@@ -53,7 +53,7 @@ pub(in crate::cli) struct LostSends {
 
 impl LostSends {
     /// Notes a send that has ended with `failure`. Returns the outcome of the write if it must not be sent again.
-    pub(in crate::cli) fn add(&mut self, failure: Failure) -> Option<End> {
+    pub(crate) fn add(&mut self, failure: Failure) -> Option<End> {
         self.count += 1;
         self.tries += failure.tries;
         if self.count < SENDS_MAX {
@@ -73,7 +73,7 @@ impl LostSends {
 }
 
 /// A client that connects at its first request.
-pub(in crate::cli) struct Requests {
+pub(crate) struct Requests {
     client: Client,
     window: Window,
     /// The quota in the last status, bytes; 0: it is unknown.
@@ -83,35 +83,35 @@ pub(in crate::cli) struct Requests {
 }
 
 impl Requests {
-    pub(in crate::cli) fn new(global: &Global) -> io::Result<Requests> {
+    pub(crate) fn new(global: &Global) -> io::Result<Requests> {
         let window = Window::new(LOAD_BYTES, global.timeout).with_slack(LOAD_SLACK);
         Ok(Requests { client: global.client()?, window, quota_bytes: 0, revision: 0 })
     }
 
     /// The revision of the last request, if that has changed a key.
-    pub(in crate::cli) fn revision(&self) -> u64 {
+    pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
 
     /// The size of a load that suits the link. Each load waits for the one before it, so a long link needs large ones.
-    pub(in crate::cli) fn load_bytes(&self) -> usize {
+    pub(crate) fn load_bytes(&self) -> usize {
         let of_quota = usize::try_from(self.quota_bytes / QUOTA_PER_LOAD).unwrap_or(usize::MAX);
         self.window.size().min(of_quota.max(BATCH_BYTES))
     }
 
     /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run, up to
     /// [`SENDS_MAX`] times in all.
-    pub(in crate::cli) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
+    pub(crate) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
         self.run_with(op, Client::run)
     }
 
     /// As [`Requests::run`], but the first refusal at the quota or the limit of the disks is final.
-    pub(in crate::cli) fn run_if_within_quota(&mut self, op: RequestOp) -> Result<Done, Stop> {
+    pub(crate) fn run_if_within_quota(&mut self, op: RequestOp) -> Result<Done, Stop> {
         self.run_with(op, Client::run_if_within_quota)
     }
 
     /// The status of a node. It is empty if none answers, and lacks the sizes unless the user may read all keys.
-    pub(in crate::cli) fn status(&mut self) -> StatusView {
+    pub(crate) fn status(&mut self) -> StatusView {
         let status = node_status(&mut self.client).unwrap_or_default();
         self.quota_bytes = status.quota_bytes.unwrap_or(0);
         status
@@ -155,12 +155,12 @@ impl Requests {
     }
 
     /// Deletes the keys with this prefix. They must have TTLs, so that a failure does not matter.
-    pub(in crate::cli) fn discard(&mut self, prefix: Bytes) {
+    pub(crate) fn discard(&mut self, prefix: Bytes) {
         let _ = self.client.del_range(Range::of_prefix(prefix));
     }
 
     /// Has the leader run `load`.
-    pub(in crate::cli) fn ask_leader(&mut self, load: LeaderLoad) -> Result<LeaderAnswer, Stop> {
+    pub(crate) fn ask_leader(&mut self, load: LeaderLoad) -> Result<LeaderAnswer, Stop> {
         let done = self.run(RequestOp::Write(Op::LeaderLoad(Box::new(load))))?;
         LeaderAnswer::of(&done.answer).map_err(Stop::Request)
     }
@@ -185,7 +185,7 @@ impl LeaderAnswer {
     }
 
     /// The reply to a load of fields with TTLs. An error becomes the refusal that a plain load would get.
-    pub(in crate::cli) fn of_fields(self) -> Result<Bytes, End> {
+    pub(crate) fn of_fields(self) -> Result<Bytes, End> {
         let error = match self {
             LeaderAnswer::Replies(replies) => match replies.concat() {
                 error if error.starts_with(b"-") => error_text(&error),
@@ -205,7 +205,7 @@ impl LeaderAnswer {
 }
 
 /// The status of the node that the client uses. `None`: it does not answer.
-pub(in crate::cli) fn node_status(client: &mut Client) -> Option<StatusView> {
+pub(crate) fn node_status(client: &mut Client) -> Option<StatusView> {
     let Ok(Served::Status(text)) = client.call(RequestOp::Status) else { return None };
     Some(StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default()))
 }
@@ -215,7 +215,7 @@ fn error_text(reply: &[u8]) -> String {
 }
 
 /// The request for a load. A part of a hash with TTLs becomes a leader load, whose answer needs [`as_plain_load`].
-pub(in crate::cli) fn write(load: Load) -> RequestOp {
+pub(crate) fn write(load: Load) -> RequestOp {
     if load.kind != EXPIRING_HASH {
         return RequestOp::Write(Op::Load(Box::new(load)));
     }
@@ -228,13 +228,13 @@ pub(in crate::cli) fn write(load: Load) -> RequestOp {
 }
 
 /// The step with the key, the TTL and the elements of `load`.
-pub(in crate::cli) fn leader_load(step: LoadStep, load: Load) -> LeaderLoad {
+pub(crate) fn leader_load(step: LoadStep, load: Load) -> LeaderLoad {
     let Load { key, if_absent, ttl, elements, .. } = load;
     LeaderLoad { key, step, if_absent, ttl, elements }
 }
 
 /// Turns the answer to a part of a hash with TTLs into that of a plain load.
-pub(in crate::cli) fn as_plain_load(done: Done) -> Result<Done, End> {
+pub(crate) fn as_plain_load(done: Done) -> Result<Done, End> {
     let answer = match &LeaderAnswer::of(&done.answer)?.of_fields()?[..] {
         b"+EXISTS\r\n" => Answer::Exists { current: Versioned { value: Bytes::new(), created: 0, version: 0 } },
         b"+ABSENT\r\n" => Answer::NotFound,
@@ -244,17 +244,17 @@ pub(in crate::cli) fn as_plain_load(done: Done) -> Result<Done, End> {
 }
 
 /// The number in a reply. `None`: it is an error, a status or null.
-pub(in crate::cli) fn number(reply: &Bytes) -> Option<u64> {
+pub(crate) fn number(reply: &Bytes) -> Option<u64> {
     str::from_utf8(reply).ok()?.strip_prefix(':')?.trim_end().parse().ok()
 }
 
 /// A failure that the import has found itself.
-pub(in crate::cli) fn refusal(code: Code, detail: impl Into<String>) -> End {
+pub(crate) fn refusal(code: Code, detail: impl Into<String>) -> End {
     End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: detail.into(), reason: None })
 }
 
 /// A refusal like the one that a node sends if its quota is full.
-pub(in crate::cli) fn over_quota(detail: impl Into<String>) -> End {
+pub(crate) fn over_quota(detail: impl Into<String>) -> End {
     let reason = Some(Reason::Refused(RefusalCause::OverQuota));
     End::NotDone(Failure { cause: Cause::Code(Code::NoSpace), tries: 1, detail: detail.into(), reason })
 }

@@ -8,7 +8,7 @@ use synod_engine::machine::CachePrefix;
 const QUOTA_PER_HEADROOM: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Fit {
+pub(crate) enum Fit {
     BesideOld,
     InsteadOfOld,
     /// It exceeds this limit, unless keys are evicted.
@@ -19,7 +19,7 @@ pub(in crate::cli) enum Fit {
 
 impl Fit {
     /// The sizes are those that the quota counts.
-    pub(in crate::cli) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
+    pub(crate) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
         // A quota that a node has lowered rises again while new keys fill the gaps in its heap.
         let quota = if status.quota_lowered {
             status.own_quota_bytes.max(status.quota_bytes)
@@ -35,7 +35,7 @@ impl Fit {
     }
 
     /// As [`Fit::of`], for any limit of the usage.
-    pub(in crate::cli) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
+    pub(crate) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
         // The usage includes cached replies, which the quota usually does not count. A node of 0.14.0 does not name
         // their size, and its `data_bytes` lack the overhead of keys.
         let Some(used_max) = status.quota_used_bytes else { return Fit::Unknown };
@@ -59,7 +59,7 @@ impl Fit {
 }
 
 /// The usage that the disks of a majority can hold, by the statuses of the members that answer.
-pub(in crate::cli) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<u64> {
+pub(crate) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<u64> {
     let mut capacities = Vec::new();
     let mut voters = 0;
     for json in statuses {
@@ -75,12 +75,12 @@ pub(in crate::cli) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value
 }
 
 /// Whether the node with this status evicts the key. `None`: the user may not know.
-pub(in crate::cli) fn is_cached(status: &StatusView, key: &[u8]) -> Option<bool> {
+pub(crate) fn is_cached(status: &StatusView, key: &[u8]) -> Option<bool> {
     status.keys?;
     Some(cache_prefixes(status).iter().any(|prefix| prefix.mistake().is_none() && key.starts_with(prefix.as_bytes())))
 }
 
-pub(in crate::cli) fn cache_prefixes(status: &StatusView) -> Vec<CachePrefix> {
+pub(crate) fn cache_prefixes(status: &StatusView) -> Vec<CachePrefix> {
     status.evict.iter().filter_map(|prefix| prefix.parse().ok()).collect()
 }
 

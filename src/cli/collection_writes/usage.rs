@@ -15,17 +15,17 @@ const STAGING_BYTES: u64 = 224;
 const ELEMENTS_PER_TTL: u64 = 2;
 
 /// The overheads of the cluster with this status.
-pub(in crate::cli) fn overheads_of(status: &StatusView) -> Overheads {
+pub(crate) fn overheads_of(status: &StatusView) -> Overheads {
     status.protocol_version.map_or(Overheads::NEWEST, Overheads::of_version)
 }
 
 /// What a key counts for its place in a lease.
-pub(in crate::cli) fn lease_usage(has_lease: bool) -> u64 {
+pub(crate) fn lease_usage(has_lease: bool) -> u64 {
     if has_lease { ATTACHMENT_OVERHEAD_BYTES } else { 0 }
 }
 
 /// What a key counts for this TTL.
-pub(in crate::cli) fn ttl_usage(ttl: Ttl, overheads: Overheads) -> u64 {
+pub(crate) fn ttl_usage(ttl: Ttl, overheads: Overheads) -> u64 {
     match ttl {
         Ttl::After(_) | Ttl::At(_) => overheads.ttl,
         Ttl::Never | Ttl::Keep => 0,
@@ -33,7 +33,7 @@ pub(in crate::cli) fn ttl_usage(ttl: Ttl, overheads: Overheads) -> u64 {
 }
 
 /// What the key counts once it is written.
-pub(in crate::cli) fn entry_usage(entry: &Entry, overheads: Overheads) -> u64 {
+pub(crate) fn entry_usage(entry: &Entry, overheads: Overheads) -> u64 {
     let of_collection = match &entry.content {
         Content::String(_) => 0,
         Content::Collection(_, elements) => overheads.of_collection(elements.len() as u64),

@@ -5,7 +5,7 @@
 
 use super::changes::{Change, Outline};
 use super::history::{each_change, each_changed_key, is_compacted};
-use crate::cli::Global;
+use crate::Global;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;

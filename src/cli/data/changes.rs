@@ -2,7 +2,7 @@
 
 use super::show::line;
 use super::text;
-use crate::cli::Output;
+use crate::Output;
 use serde_json::{Value, json};
 use std::io;
 use synod_command::console::print_note;

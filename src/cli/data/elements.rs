@@ -3,9 +3,9 @@
 //! Not here: the JSON form, which is that of an export (`collection_lines`).
 
 use super::show::{fail, show_error, show_reply};
-use crate::cli::collection_lines::{Lines, score_text};
-use crate::cli::collection_writes::clock::Clock;
-use crate::cli::{CliError, CliResult, Exit, Global, Output};
+use crate::collection_lines::{Lines, score_text};
+use crate::collection_writes::clock::Clock;
+use crate::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use std::io;
 use synod_client::blocking::{Client, Error};
@@ -22,7 +22,7 @@ use synod_redis::dump::{Element, visible_kind};
 use synod_redis::layout::Kind;
 
 /// Why a node may lack an old version of a collection, and where else it may be.
-pub(in crate::cli) const KEPT_VERSIONS: &str = "the history keeps only the last version of a deleted or replaced collection, \
+pub(crate) const KEPT_VERSIONS: &str = "the history keeps only the last version of a deleted or replaced collection, \
      as far as it fits --history-bytes, and nothing of an edit or an expiry; `synod salvage --at` recovers other versions \
      from the log (docs/archive.md)";
 

@@ -1,7 +1,7 @@
 //! Arguments that name files or standard input. Only the command line has them: a node's debug port must not read the
 //! node's files.
 
-use crate::cli::{CliError, CliResult, Global};
+use crate::{CliError, CliResult, Global};
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -52,7 +52,7 @@ pub(super) fn fetch_values(command: &mut DataCommand, global: &Global) -> CliRes
 }
 
 /// The contents of the file that an unquoted `@FILE` names in the shell.
-pub(in crate::cli) fn read_named(path: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) fn read_named(path: &[u8]) -> Result<Vec<u8>, String> {
     read_file(path, "; a value that begins with @ names a file; --literal treats it as text")
 }
 

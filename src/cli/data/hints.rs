@@ -5,7 +5,7 @@ use synod_command::{DataCommand, render};
 use synod_engine::kv::databases;
 
 /// A hint for a command whose only key looks like a prefix or a pattern.
-pub(in crate::cli) fn prefix_hint(command: &DataCommand) -> Option<String> {
+pub(crate) fn prefix_hint(command: &DataCommand) -> Option<String> {
     let (key, instead) = match command {
         DataCommand::Get { key, more, .. } if more.is_empty() => (key, "list PREFIX --values"),
         DataCommand::Del { key: Some(key), more, .. } if more.is_empty() => (key, "del --prefix PREFIX"),
@@ -22,17 +22,17 @@ pub(super) fn key_hint(key: &[u8], instead: &str) -> Option<String> {
 }
 
 /// A hint for a prefix that looks like a pattern.
-pub(in crate::cli) fn pattern_hint(prefix: &[u8]) -> Option<String> {
+pub(crate) fn pattern_hint(prefix: &[u8]) -> Option<String> {
     prefix.contains(&b'*').then(|| format!("{} is a prefix, not a pattern, so leave out the *", render::quote(prefix)))
 }
 
 /// Explains why no key was found, if the prefix looks like a pattern.
-pub(in crate::cli) fn explain_no_key(prefix: &[u8]) {
+pub(crate) fn explain_no_key(prefix: &[u8]) {
     pattern_hint(prefix).inspect(|hint| print_error(&format!("no key was found: {hint}")));
 }
 
 /// A hint if `stored` is the key that Redis clients of another database know as `wanted`.
-pub(in crate::cli) fn other_database(wanted: &[u8], stored: &[u8]) -> Option<String> {
+pub(crate) fn other_database(wanted: &[u8], stored: &[u8]) -> Option<String> {
     let (database, name) = databases::split(stored);
     (database > 0 && name == wanted).then(|| {
         format!(

@@ -6,8 +6,8 @@ use super::requests::run_pages;
 use super::show::{show_error, show_reply};
 use super::stored_history::Listing;
 use super::sweeps::{Sweep, Sweeps};
-use crate::cli::collection_writes::requests::node_status;
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::collection_writes::requests::node_status;
+use crate::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use clap::Args;
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ const ATTEMPTS_MAX: u64 = 16;
 /// history in memory, so it does not replace backups. Changes from before protocol version 5 have no time and no user.
 /// --archive and --data-dir read older changes from files, without a cluster and without `was` lines.
 #[derive(Args, Clone, Debug)]
-pub(in crate::cli) struct HistoryArgs {
+pub(crate) struct HistoryArgs {
     /// 1 to 1024 bytes
     #[arg(required_unless_present_any = ["prefix", "user", "archive", "data_dirs"], conflicts_with = "prefix")]
     key: Option<OsString>,
@@ -69,7 +69,7 @@ pub(in crate::cli) struct HistoryArgs {
 }
 
 /// Prints the past changes of a key or a prefix, from the cluster, an archive or data directories.
-pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult {
+pub(crate) fn execute(global: &Global, args: &HistoryArgs) -> CliResult {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let hint = prefix.as_deref().and_then(pattern_hint);
     let hint = hint.or_else(|| key_hint(key.as_deref()?, "history --prefix PREFIX"));
@@ -317,7 +317,7 @@ fn last_of_write(client: &mut Client, revision: u64) -> Result<u64, Error> {
 }
 
 /// The revision that `--at` stands for. It says so if that is later than the one that the user has named.
-pub(in crate::cli) fn revision_to_read(client: &mut Client, point: Point) -> Result<u64, Error> {
+pub(crate) fn revision_to_read(client: &mut Client, point: Point) -> Result<u64, Error> {
     let Point::Revision(named) = point else { return revision_of(client, point, false) };
     if last_of_write(client, named)? == named {
         return Ok(named);
@@ -373,7 +373,7 @@ pub(super) fn last_revision(client: &mut Client, range: &Range) -> Result<u64, E
 }
 
 /// The revision that a point stands for. `is_stale`: one node's own state may decide.
-pub(in crate::cli) fn revision_of(client: &mut Client, point: Point, is_stale: bool) -> Result<u64, Error> {
+pub(crate) fn revision_of(client: &mut Client, point: Point, is_stale: bool) -> Result<u64, Error> {
     match point {
         Point::Revision(revision) => Ok(revision),
         Point::Time(moment) if !is_stale => client.revision_at(moment),

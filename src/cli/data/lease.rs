@@ -1,8 +1,8 @@
 //! The `lease` commands that last: `keep-alive` until the lease is gone, and `run`.
 
 use super::show::{show_error, show_failure, show_reply};
-use crate::cli::job::{Guarded, Reach};
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::job::{Guarded, Reach};
+use crate::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

@@ -5,7 +5,7 @@ use super::requests::run_all;
 use super::show::{fail, line};
 use super::spool::Spool;
 use super::text;
-use crate::cli::{CliResult, Exit, Global, Output};
+use crate::{CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use std::io::{self, Write};

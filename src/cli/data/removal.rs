@@ -5,7 +5,7 @@ use super::requests::run_all;
 use super::settling::SettlingPipeline;
 use super::show::{confirm, line, show_failure};
 use super::undo::{Affected, Trail, losses};
-use crate::cli::{CliError, CliResult, Exit, Global, Output};
+use crate::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
 use std::io::{self, IsTerminal, Write};

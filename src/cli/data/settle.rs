@@ -4,7 +4,7 @@
 //! open.
 
 use super::show::{line, show_reply};
-use crate::cli::{CliError, CliResult, Exit, Global, Output};
+use crate::{CliError, CliResult, Exit, Global, Output};
 use serde_json::json;
 use synod_client::WriteId;
 use synod_client::blocking::{Client, Error, Settled};

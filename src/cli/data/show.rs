@@ -3,8 +3,8 @@
 //! Not here: the text of each kind of reply (`text`).
 
 use super::text;
-use crate::cli::global::cluster_flags;
-use crate::cli::{CliResult, Exit, Global, Output, exit};
+use crate::global::cluster_flags;
+use crate::{CliResult, Exit, Global, Output, exit};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 use synod_client::Reason;
@@ -30,12 +30,12 @@ pub(super) fn show_reply(global: &Global, reply: &Reply) -> (Vec<u8>, Exit) {
 }
 
 /// What standard output shows of an operation that is not done or unknown. The reason goes to standard error.
-pub(in crate::cli) fn show_failure(global: &Global, end: &End) -> Vec<u8> {
+pub(crate) fn show_failure(global: &Global, end: &End) -> Vec<u8> {
     show_undone(global, end, None)
 }
 
 /// Shows why a call of the library has failed, and returns the exit code.
-pub(in crate::cli) fn show_error(global: &Global, error: Error) -> CliResult {
+pub(crate) fn show_error(global: &Global, error: Error) -> CliResult {
     let end = match error {
         Error::NotDone(failure) => End::NotDone(failure),
         Error::Unknown(failure) => End::Unknown(failure),
@@ -53,7 +53,7 @@ pub(super) fn show_unknown_writes(writes: &[WriteId]) {
 }
 
 /// Shows a read that is not done, and returns the exit code.
-pub(in crate::cli) fn fail(global: &Global, end: &End) -> CliResult {
+pub(crate) fn fail(global: &Global, end: &End) -> CliResult {
     print(&show_failure(global, end))?;
     Ok(Exit::of(end))
 }

@@ -5,7 +5,7 @@
 //! file. The changes always stay in memory.
 
 use super::requests::run_all;
-use crate::cli::temp_dir::temp_dir;
+use crate::temp_dir::temp_dir;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -23,7 +23,7 @@ const MEMORY_BYTES: usize = 64 << 20;
 type KeyVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<()>;
 
 /// The text for each key, in the order of the range, and later changes of it.
-pub(in crate::cli) struct Spool {
+pub(crate) struct Spool {
     is_reverse: bool,
     /// For each key: the length of the key and of its text, then both.
     file: BufWriter<SpooledTempFile>,
@@ -33,7 +33,7 @@ pub(in crate::cli) struct Spool {
 
 impl Spool {
     /// `is_reverse`: the last key comes first.
-    pub(in crate::cli) fn new(is_reverse: bool) -> Spool {
+    pub(crate) fn new(is_reverse: bool) -> Spool {
         let file = BufWriter::new(SpooledTempFile::new_in(MEMORY_BYTES, temp_dir()));
         Spool { is_reverse, file, changed: BTreeMap::new() }
     }
@@ -43,7 +43,7 @@ impl Spool {
     ///
     /// # Errors
     /// The operating system failed this process, or there is no space for a temporary file.
-    pub(in crate::cli) fn read(
+    pub(crate) fn read(
         &mut self,
         client: &mut Client,
         range: Range,
@@ -87,7 +87,7 @@ impl Spool {
     ///
     /// # Errors
     /// There is no space for a temporary file.
-    pub(in crate::cli) fn push(&mut self, key: &[u8], text: &[u8]) -> io::Result<()> {
+    pub(crate) fn push(&mut self, key: &[u8], text: &[u8]) -> io::Result<()> {
         let lengths = [key.len(), text.len()].map(|length| (length as u64).to_le_bytes());
         let mut parts = [&lengths[0][..], &lengths[1], key, text].into_iter();
         parts.try_for_each(|part| self.file.write_all(part)).map_err(|error| {
@@ -98,7 +98,7 @@ impl Spool {
     }
 
     /// Replaces, adds or removes a key.
-    pub(in crate::cli) fn change(&mut self, key: Bytes, text: Option<Vec<u8>>) {
+    pub(crate) fn change(&mut self, key: Bytes, text: Option<Vec<u8>>) {
         self.changed.insert(key, text);
     }
 
@@ -106,12 +106,12 @@ impl Spool {
     ///
     /// # Errors
     /// Those of `pass`, or the temporary file cannot be read.
-    pub(in crate::cli) fn each(self, pass: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+    pub(crate) fn each(self, pass: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         self.each_with_key(&mut |_, text| pass(text))
     }
 
     /// As [`Spool::each`], with the key before its text.
-    pub(in crate::cli) fn each_with_key(self, pass: KeyVisitor<'_>) -> io::Result<()> {
+    pub(crate) fn each_with_key(self, pass: KeyVisitor<'_>) -> io::Result<()> {
         let mut file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         let end = file.stream_position()?;
         file.rewind()?;

@@ -2,7 +2,7 @@
 
 use super::changes::{malformed, with_provenance};
 use super::show::{line, show_error, show_reply};
-use crate::cli::{CliResult, Exit, Global, Output, du};
+use crate::{CliResult, Exit, Global, Output, du};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::{Map, Value};
@@ -23,12 +23,12 @@ use synod_proto::wire::{RequestOp, Served};
 /// them. `expiring_fields` counts the fields of a hash that have a TTL of their own, which `ttl` does not show. Only a key
 /// with a lease has `lease`. `changed` is the time of the last change, and `user` its author, if the cluster has users.
 #[derive(Args, Clone, Debug)]
-pub(in crate::cli) struct StatArgs {
+pub(crate) struct StatArgs {
     /// 1 to 1024 bytes
     key: OsString,
 }
 
-pub(in crate::cli) fn execute(global: &Global, args: &StatArgs) -> CliResult {
+pub(crate) fn execute(global: &Global, args: &StatArgs) -> CliResult {
     let key = Bytes::copy_from_slice(args.key.as_bytes());
     DataCommand::Ttl { key: key.clone() }.check()?;
 

@@ -3,8 +3,8 @@
 //! The entries alone would not do, because they also hold writes that were refused or repeated, and no expiries.
 
 use super::changes::{Change, key_line, note_large_write};
-use crate::cli::archive::{Catalog, Finding, walk};
-use crate::cli::{CliResult, Exit, Global, salvage};
+use crate::archive::{Catalog, Finding, walk};
+use crate::{CliResult, Exit, Global, salvage};
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

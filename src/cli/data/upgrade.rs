@@ -3,8 +3,8 @@
 //! A leader takes the newest protocol version of its own build for the newest of all. So a node that an operator has
 //! overlooked answers with a success while it leads, although the version of the other nodes is not in use.
 
-use crate::cli::Global;
-use crate::cli::diagnosis::STATUS_TIMEOUT;
+use crate::Global;
+use crate::diagnosis::STATUS_TIMEOUT;
 use synod_client::probe::{NodeStatus, Survey};
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};

@@ -3,18 +3,18 @@
 //! Not here: the checks that compare nodes or read counters (`doctor`).
 
 use super::Finding;
-use crate::cli::verify;
+use crate::verify;
 use synod_client::status::{StatusView, VoterCode};
 
 /// Everything unusual about a node.
-pub(in crate::cli) struct Problems {
+pub(crate) struct Problems {
     /// A few words each, for the tables of `status` and `top`.
-    pub(in crate::cli) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// For `doctor`, which adds the node's id.
-    pub(in crate::cli) findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
 }
 
-pub(in crate::cli) fn check(status: &StatusView) -> Problems {
+pub(crate) fn check(status: &StatusView) -> Problems {
     let mut notes = Vec::new();
     let mut findings = Vec::new();
 

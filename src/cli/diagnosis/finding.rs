@@ -4,7 +4,7 @@ use super::Diagnosis;
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::cli) enum Level {
+pub(crate) enum Level {
     /// All is well.
     Fine,
     /// A change may help.
@@ -15,44 +15,44 @@ pub(in crate::cli) enum Level {
 
 /// One result of an examination.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Finding {
-    pub(in crate::cli) level: Level,
+pub(crate) struct Finding {
+    pub(crate) level: Level,
     /// The subject, a stable name.
-    pub(in crate::cli) subject: &'static str,
+    pub(crate) subject: &'static str,
     /// The node concerned; `None`: this machine, or the cluster.
-    pub(in crate::cli) node: Option<u64>,
-    pub(in crate::cli) text: String,
+    pub(crate) node: Option<u64>,
+    pub(crate) text: String,
     /// What to change. Empty if nothing.
-    pub(in crate::cli) advice: String,
+    pub(crate) advice: String,
     /// Whether this finding is the diagnosis, and says only that some nodes do not answer.
-    pub(in crate::cli) is_node_down: bool,
+    pub(crate) is_node_down: bool,
 }
 
 impl Finding {
-    pub(in crate::cli) fn fine(subject: &'static str, text: impl Into<String>) -> Finding {
+    pub(crate) fn fine(subject: &'static str, text: impl Into<String>) -> Finding {
         Finding::new(Level::Fine, subject, text, "")
     }
 
-    pub(in crate::cli) fn hint(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
+    pub(crate) fn hint(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
         Finding::new(Level::Hint, subject, text, advice)
     }
 
-    pub(in crate::cli) fn change(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
+    pub(crate) fn change(subject: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Finding {
         Finding::new(Level::Change, subject, text, advice)
     }
 
     /// A problem whose next step depends on the other nodes, so that only the diagnosis can name it.
-    pub(in crate::cli) fn symptom(subject: &'static str, text: impl Into<String>) -> Finding {
+    pub(crate) fn symptom(subject: &'static str, text: impl Into<String>) -> Finding {
         Finding::change(subject, text, "")
     }
 
-    pub(in crate::cli) fn diagnosis(diagnosis: &Diagnosis) -> Finding {
+    pub(crate) fn diagnosis(diagnosis: &Diagnosis) -> Finding {
         let level = if diagnosis.is_outside_cluster() { Level::Hint } else { Level::Change };
         let is_node_down = matches!(diagnosis, Diagnosis::NodeDown { .. });
         Finding { is_node_down, ..Finding::new(level, "diagnosis", diagnosis.finding(), diagnosis.next_step()) }
     }
 
-    pub(in crate::cli) fn new(
+    pub(crate) fn new(
         level: Level,
         subject: &'static str,
         text: impl Into<String>,
@@ -64,20 +64,20 @@ impl Finding {
     }
 
     /// Says so if the finding rests on fewer nodes than there are.
-    pub(in crate::cli) fn within(mut self, checked: usize, all: usize) -> Finding {
+    pub(crate) fn within(mut self, checked: usize, all: usize) -> Finding {
         if checked < all {
             self.text += &format!(" (only {checked} of {all} checked)");
         }
         self
     }
 
-    pub(in crate::cli) fn at(mut self, node: u64) -> Finding {
+    pub(crate) fn at(mut self, node: u64) -> Finding {
         self.node = Some(node);
         self
     }
 
     /// The text, and below it any advice, as `status` and `members` print them.
-    pub(in crate::cli) fn lines(&self) -> String {
+    pub(crate) fn lines(&self) -> String {
         if self.advice.is_empty() {
             format!("{}\n", self.text)
         } else {
@@ -87,7 +87,7 @@ impl Finding {
 }
 
 impl Level {
-    pub(in crate::cli) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Level::Fine => "ok",
             Level::Hint => "hint",

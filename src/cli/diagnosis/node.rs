@@ -115,7 +115,7 @@ pub(super) fn is_damaged(status: &StatusView) -> bool {
 }
 
 /// Whether the node's files are incomplete and cannot be repaired, so that its data is whole only in memory.
-pub(in crate::cli) fn is_stranded(status: &StatusView) -> bool {
+pub(crate) fn is_stranded(status: &StatusView) -> bool {
     status.damage.iter().flatten().any(|found| found.kind == UNWRITABLE)
 }
 
@@ -125,21 +125,21 @@ pub(super) fn is_stalled(status: &StatusView) -> bool {
 }
 
 /// The free space below which the node counts as full.
-pub(in crate::cli) fn disk_reserve(status: &StatusView) -> u64 {
+pub(crate) fn disk_reserve(status: &StatusView) -> u64 {
     status.disk_reserve_bytes.unwrap_or(DISK_RESERVE_DEFAULT)
 }
 
 /// Whether the node lacks the disk space to count towards the majority of a write.
-pub(in crate::cli) fn is_full(status: &StatusView) -> bool {
+pub(crate) fn is_full(status: &StatusView) -> bool {
     status.offered_bytes() < disk_reserve(status)
 }
 
 /// Whether the node has no connection to `peer`.
-pub(in crate::cli) fn lacks_link(status: &StatusView, peer: u16) -> bool {
+pub(crate) fn lacks_link(status: &StatusView, peer: u16) -> bool {
     peer != status.id && !status.peers_up.contains(&peer)
 }
 
 /// Why TLS fails between the node and `peer`.
-pub(in crate::cli) fn tls_failure(status: &StatusView, peer: u16) -> Option<&str> {
+pub(crate) fn tls_failure(status: &StatusView, peer: u16) -> Option<&str> {
     Some(&status.tls_failures.iter().find(|failure| failure.id == peer)?.reason)
 }

@@ -1,7 +1,7 @@
 //! CAs that Synod accepts, but that clients with strict checks refuse, as Python's library does.
 
 use super::Finding;
-use crate::cli::Global;
+use crate::Global;
 use synod_client::tls::{Credentials, Files};
 use yasna::models::ObjectIdentifier;
 use yasna::{ASN1Result, BERReader, Tag};

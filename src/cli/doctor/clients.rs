@@ -1,9 +1,9 @@
 //! Clients that delay others or lose messages. The findings name no key, because they also go into bundles.
 
 use super::Finding;
-use crate::cli::Global;
-use crate::cli::observe::Observation;
-use crate::cli::top::Busiest;
+use crate::Global;
+use crate::observe::Observation;
+use crate::top::Busiest;
 use std::io;
 use std::time::Duration;
 use synod_proto::units::{counted, round_duration};

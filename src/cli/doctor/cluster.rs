@@ -4,10 +4,10 @@
 //! what to do about symptoms (`diagnosis`).
 
 use super::{Finding, Level, rate_sync, space};
-use crate::cli::diagnosis::{check, lacks_link, tls_failure};
-use crate::cli::observe::{Facts, Node, Observation};
-use crate::cli::quota::Usage;
-use crate::cli::{cache, sick_nodes, status};
+use crate::diagnosis::{check, lacks_link, tls_failure};
+use crate::observe::{Facts, Node, Observation};
+use crate::quota::Usage;
+use crate::{cache, sick_nodes, status};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
 use synod_client::status::GuessedLink;

@@ -139,7 +139,7 @@ fn as_json(findings: &[Finding]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::diagnosis::Diagnosis;
+    use crate::diagnosis::Diagnosis;
     use synod_paxos::NodeId;
 
     #[test]

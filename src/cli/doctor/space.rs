@@ -1,7 +1,7 @@
 //! Examines whether a running node has the disk space for the data, and a read replica the memory.
 
 use super::{Finding, Level};
-use crate::cli::diagnosis::disk_reserve;
+use crate::diagnosis::disk_reserve;
 use synod_client::status::StatusView;
 use synod_proto::units::round_size;
 

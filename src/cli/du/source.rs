@@ -1,6 +1,6 @@
 //! The nodes that can measure the keys. If one fails, or runs a version without `du`, the next one continues.
 
-use crate::cli::{CliError, CliResult, Exit, Global, exit};
+use crate::{CliError, CliResult, Exit, Global, exit};
 use std::ops::RangeInclusive;
 use synod_client::blocking::Window;
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};

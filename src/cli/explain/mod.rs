@@ -1,12 +1,12 @@
 //! `synod explain`: where the last write of a key spent its time, or why it was refused or is unknown, in sentences.
 //!
-//! Not here: the sentences ([`trace::explain`](mod@crate::cli::explain::sentences)), and the messages as a picture ([`super::trace`]).
+//! Not here: the sentences ([`trace::explain`](mod@crate::explain::sentences)), and the messages as a picture ([`super::trace`]).
 
 pub(super) mod sentences;
 
 use super::reports::{ReportsFrom, note_missing};
 use super::{CliResult, Exit, Global, Output};
-use crate::cli::explain::sentences::explain;
+use crate::explain::sentences::explain;
 use clap::Args;
 use serde_json::json;
 use std::ffi::OsString;

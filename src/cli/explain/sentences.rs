@@ -5,7 +5,7 @@
 //!
 //! Not here: the steps themselves ([`Trace::join`]).
 
-use crate::cli::quota::Usage;
+use crate::quota::Usage;
 use std::cmp::Reverse;
 use synod_client::status::StatusView;
 use synod_command::render::quote;
@@ -111,7 +111,7 @@ struct Part {
 }
 
 /// Explains the last write of `key`, or of any key. If a key was only read, its last read is explained.
-pub(in crate::cli) fn explain(trace: &Trace, key: Option<&[u8]>) -> Vec<String> {
+pub(crate) fn explain(trace: &Trace, key: Option<&[u8]>) -> Vec<String> {
     let of_key = |request: &&Request| key.is_none_or(|key| request.key.as_deref() == Some(key));
     let mut requests = trace.requests.iter().filter(of_key).rev();
     let write = requests.clone().find(|request| !is_read(&request.op));
@@ -122,7 +122,7 @@ pub(in crate::cli) fn explain(trace: &Trace, key: Option<&[u8]>) -> Vec<String> 
 }
 
 /// Explains one request of the trace.
-pub(in crate::cli) fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
+pub(crate) fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
     let explainer = Explainer { trace, request };
     let mut lines = vec![explainer.summary()];
     lines.extend(explainer.earlier_attempts());
@@ -483,7 +483,7 @@ fn name_of(node: &Node) -> String {
 }
 
 /// A duration with two or three digits: `180 µs`, `2.1 ms`, `1.8 s`.
-pub(in crate::cli) fn short_time(us: Micros) -> String {
+pub(crate) fn short_time(us: Micros) -> String {
     let us = us.max(0) as f64;
     let (value, unit) = match us {
         ..999.5 => (us, "µs"),

@@ -6,8 +6,8 @@
 
 use super::collections::{self, Listed, Page, Pending, Reader, Stop, Wanted};
 use super::{Export, line_or_placeholder};
-use crate::cli::collection_writes::clock::Clock;
-use crate::cli::collection_writes::requests::refusal;
+use crate::collection_writes::clock::Clock;
+use crate::collection_writes::requests::refusal;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

@@ -5,9 +5,9 @@
 //!
 //! Not here: reading such collections again (`catch_up`).
 
-use crate::cli::collection_lines::Lines;
-use crate::cli::collection_writes::clock::Clock;
-use crate::cli::data::spool::Spool;
+use crate::collection_lines::Lines;
+use crate::collection_writes::clock::Clock;
+use crate::data::spool::Spool;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;

@@ -1,6 +1,6 @@
 //! The lines of a collection in a backup, which has its elements as they are stored.
 
-use crate::cli::collection_lines::Lines;
+use crate::collection_lines::Lines;
 use std::num::NonZeroU64;
 use synod_engine::kv::Tree;
 use synod_engine::kv::field_ttls::FieldTtls;

@@ -1,9 +1,9 @@
 //! The commands that an import suggests: how to continue it, and how to import a key that it has left out.
 
 use super::ImportArgs;
-use crate::cli::Global;
-use crate::cli::global::cluster_flags;
-use crate::cli::shell_words::{flag, saved_key, shell_word};
+use crate::Global;
+use crate::global::cluster_flags;
+use crate::shell_words::{flag, saved_key, shell_word};
 use std::os::unix::ffi::OsStrExt;
 
 /// How far the merge of a list has come.

@@ -1,8 +1,8 @@
 //! Counts the imported keys that lie in a cache, where the leader may evict them even before the import ends.
 
-use crate::cli::Global;
-use crate::cli::collection_writes::requests::Requests;
-use crate::cli::collection_writes::space::cache_prefixes;
+use crate::Global;
+use crate::collection_writes::requests::Requests;
+use crate::collection_writes::space::cache_prefixes;
 use bytes::Bytes;
 use std::io;
 use std::thread::{self, JoinHandle};

@@ -1,8 +1,8 @@
 //! One entry of an export: a key with its value, as a JSON object.
 
 use super::foreign::{self, Decoded, Foreign, base64};
-use crate::cli::collection_lines::{self, EXPIRES, milliseconds};
-use crate::cli::collection_writes::entry::{Entry, unix_ms};
+use crate::collection_lines::{self, EXPIRES, milliseconds};
+use crate::collection_writes::entry::{Entry, unix_ms};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use synod_proto::kv::Ttl;

@@ -1,8 +1,8 @@
 //! Leaves out the keys whose dates of expiry have passed. Writing one would delete the live key of that name.
 
-use crate::cli::Global;
-use crate::cli::collection_writes::clock::Clock;
-use crate::cli::collection_writes::entry::{Entry, unix_ms};
+use crate::Global;
+use crate::collection_writes::clock::Clock;
+use crate::collection_writes::entry::{Entry, unix_ms};
 use std::cell::OnceCell;
 use synod_command::console::{counted, print_error};
 use synod_proto::kv::Ttl;

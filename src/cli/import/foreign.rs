@@ -2,7 +2,7 @@
 //! what to import instead.
 
 use super::unsupported::Unsupported;
-use crate::cli::data_file::UNPACK_FIRST;
+use crate::data_file::UNPACK_FIRST;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

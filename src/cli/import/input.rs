@@ -6,7 +6,7 @@ use super::document::Document;
 use super::entry::Unfinished;
 use super::foreign::{self, Foreign};
 use super::rdb::{self, Dump};
-use crate::cli::collection_writes::entry::Entry;
+use crate::collection_writes::entry::Entry;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
 use std::fs::File;

@@ -7,11 +7,11 @@
 use super::ImportArgs;
 use super::advice::Advice;
 use super::writer::Writer;
-use crate::cli::Global;
-use crate::cli::collection_writes::entry::Entry;
-use crate::cli::collection_writes::large::{self, Replacer};
-use crate::cli::collection_writes::loads::Loads;
-use crate::cli::collection_writes::requests::{Requests, Stop, refusal, write};
+use crate::Global;
+use crate::collection_writes::entry::Entry;
+use crate::collection_writes::large::{self, Replacer};
+use crate::collection_writes::loads::Loads;
+use crate::collection_writes::requests::{Requests, Stop, refusal, write};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;

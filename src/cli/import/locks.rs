@@ -3,7 +3,7 @@
 //! An export has the keys of held locks, but not their leases. To write such a key back would detach it from its lease, and
 //! the lock would expire under its holder.
 
-use crate::cli::collection_writes::requests::refusal;
+use crate::collection_writes::requests::refusal;
 use bytes::Bytes;
 use synod_client::End;
 use synod_proto::kv::{Answer, Query, Range, lock};

@@ -32,10 +32,10 @@ mod writer;
 
 use super::data::hints::other_database;
 use super::{CliError, CliResult, Exit, Global, Output};
-use crate::cli::collection_writes::entry::Entry;
-use crate::cli::collection_writes::large::InPlace;
-use crate::cli::data::show::show_failure;
-use crate::cli::data::undo;
+use crate::collection_writes::entry::Entry;
+use crate::collection_writes::large::InPlace;
+use crate::data::show::show_failure;
+use crate::data::undo;
 use advice::Advice;
 use bytes::Bytes;
 use clap::Args;

@@ -13,11 +13,11 @@
 
 use super::cache::Cache;
 use super::locks::{LockKey, is_lock_key, look_at};
-use crate::cli::Global;
-use crate::cli::collection_writes::entry::{Entry, unix_ms};
-use crate::cli::collection_writes::large::{self, Replacer};
-use crate::cli::collection_writes::loads::{BATCH_BYTES, Loads};
-use crate::cli::collection_writes::requests::{LostSends, as_plain_load, refusal, write};
+use crate::Global;
+use crate::collection_writes::entry::{Entry, unix_ms};
+use crate::collection_writes::large::{self, Replacer};
+use crate::collection_writes::loads::{BATCH_BYTES, Loads};
+use crate::collection_writes::requests::{LostSends, as_plain_load, refusal, write};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -2,7 +2,7 @@
 //!
 //! The nodes decide by themselves whether a founding is safe. These checks find a mistake before any node has a roster.
 
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use std::collections::BTreeSet;
 use synod_paxos::NodeId;
 use synod_proto::wire::hello::{

@@ -14,7 +14,7 @@
 //! operator must then remove the file, and repeat the command.
 
 use super::plan::Cluster;
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
 //! `synod inspect --count`: the number of keys in a backup, for scripts.
 
-use crate::cli::Output;
-use crate::cli::saved_ttls::Expiries;
-use crate::cli::{CliError, CliResult, Exit, restore};
+use crate::Output;
+use crate::saved_ttls::Expiries;
+use crate::{CliError, CliResult, Exit, restore};
 use std::fs::File;
 use std::path::PathBuf;
 use synod_command::console::print;

@@ -5,7 +5,7 @@
 
 use super::printer::Printer;
 use super::show;
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use bytes::{Bytes, BytesMut};
 use serde_json::json;
 use std::io::{self, IoSlice};

@@ -1,8 +1,8 @@
 //! Writes the parts of files to standard output, as text or as JSON.
 
 use super::{show, text};
-use crate::cli::restore::{as_words, taken_words};
-use crate::cli::{CliError, Output};
+use crate::restore::{as_words, taken_words};
+use crate::{CliError, Output};
 use serde_json::{Map, Value, json};
 use std::io::{self, BufWriter, Write};
 use synod_command::console::print_error;

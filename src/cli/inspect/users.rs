@@ -1,7 +1,7 @@
 //! `synod inspect --users`: the users of a backup or of data directories, as a file for `synod restore --users`.
 
-use crate::cli::user::cluster::users_of;
-use crate::cli::{CliError, CliResult, Exit, Global, Output, restore, salvage};
+use crate::user::cluster::users_of;
+use crate::{CliError, CliResult, Exit, Global, Output, restore, salvage};
 use std::path::{Path, PathBuf};
 use synod_command::console::{print, print_note};
 use synod_engine::salvage::{AfterGap, OnDamage, Options, RestorePoint, Span, salvage_span};

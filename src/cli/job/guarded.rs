@@ -1,7 +1,7 @@
 //! A job whose limit is the time for which a lock or lease is certain to be held.
 
 use super::{JobState, Limit, Reach, SIGNALS};
-use crate::cli::Exit;
+use crate::Exit;
 use rustix::process::Signal;
 use std::io;
 use std::process::Command;
@@ -20,7 +20,7 @@ use synod_proto::units::format_duration;
 const FLUSH_AFTER_SIGNAL: Duration = Duration::from_millis(500);
 
 /// A lock or lease that is held.
-pub(in crate::cli) trait Guard {
+pub(crate) trait Guard {
     /// What messages call it.
     const NOUN: &str;
     fn time_left(&self) -> Duration;
@@ -29,17 +29,17 @@ pub(in crate::cli) trait Guard {
 }
 
 /// The signals and messages of a process from before it gets a lock or lease until it has given that back.
-pub(in crate::cli) struct Guarded {
-    pub(in crate::cli) signals: Catcher,
+pub(crate) struct Guarded {
+    pub(crate) signals: Catcher,
     /// While signals are caught, nothing may wait for output.
-    pub(in crate::cli) notes: Notes,
+    pub(crate) notes: Notes,
     /// Whether SIGINT or SIGTERM was forwarded to the command.
-    pub(in crate::cli) was_interrupted: bool,
+    pub(crate) was_interrupted: bool,
 }
 
 impl Guarded {
     /// Begins to catch signals.
-    pub(in crate::cli) fn begin() -> io::Result<Guarded> {
+    pub(crate) fn begin() -> io::Result<Guarded> {
         let signals = Catcher::new(&SIGNALS)?;
         if !platform::is_signal_ignored(Signal::INT.as_raw()) {
             signals::remember(Signal::INT.as_raw())?;
@@ -50,13 +50,13 @@ impl Guarded {
     }
 
     /// The exit code for a signal that was caught since the last look.
-    pub(in crate::cli) fn take_signal(&mut self) -> Option<Exit> {
+    pub(crate) fn take_signal(&mut self) -> Option<Exit> {
         self.signals.take().first().map(|caught| Exit::of_signal(caught.signal))
     }
 
     /// Lets signals end the process again, and writes the remaining messages. Returns the exit code for a signal that was
     /// caught since the last look.
-    pub(in crate::cli) fn end(mut self) -> Option<Exit> {
+    pub(crate) fn end(mut self) -> Option<Exit> {
         self.signals.catch(false);
         let code = self.take_signal();
         let is_signalled = self.signals.flag().load(Ordering::SeqCst);
@@ -66,13 +66,7 @@ impl Guarded {
 
     /// Runs the command while the guard is held, and returns its exit code. `None`: the guard was lost, and the job was
     /// ended.
-    pub(in crate::cli) fn run(
-        &mut self,
-        command: &Command,
-        reach: Reach,
-        held: &impl Guard,
-        ttl: Duration,
-    ) -> Option<Exit> {
+    pub(crate) fn run(&mut self, command: &Command, reach: Reach, held: &impl Guard, ttl: Duration) -> Option<Exit> {
         let mut is_lost = false;
         let ended = super::run(command, io::stdin(), &mut self.signals, reach, |progress| {
             let now = boottime(); // read first, so that a pause makes the limit earlier and not later

@@ -3,7 +3,7 @@
 //! This helps if `synod` and the supervisor are killed at once. A process can only ask for it itself, and safe Rust
 //! runs no code between `fork` and `exec`.
 
-use crate::cli::Exit;
+use crate::Exit;
 use rustix::process::{Pid, Signal, getppid};
 use std::ffi::OsString;
 use std::io;

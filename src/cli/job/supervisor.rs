@@ -4,7 +4,7 @@
 use super::channel::{Channel, Order, Report, Start};
 use super::tree::Tree;
 use super::{GRACE, Limit, Reach, SIGNALS, TICK, launcher};
-use crate::cli::Exit;
+use crate::Exit;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getppid, kill_process};
 use std::ffi::OsString;

@@ -2,7 +2,7 @@
 //! all output.
 
 use super::owner;
-use crate::cli::Global;
+use crate::Global;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender, TryRecvError};
 use std::time::Duration;
 use std::{io, thread};

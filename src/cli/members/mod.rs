@@ -5,7 +5,7 @@
 mod show;
 
 use super::{CliError, CliResult, Exit, Global, Output, diagnosis};
-use crate::cli::data::show::show_failure;
+use crate::data::show::show_failure;
 use clap::{Args, Subcommand};
 use std::time::{Duration, Instant};
 use synod_client::blocking::{Client, Error};

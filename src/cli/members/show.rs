@@ -1,7 +1,7 @@
 //! The members as text and JSON.
 
 use super::member;
-use crate::cli::table::table;
+use crate::table::table;
 use synod_command::console::counted;
 use synod_command::render::{may_fail, role_name};
 use synod_paxos::{MemberRole, NodeId};

@@ -1,8 +1,8 @@
 //! Arguments and output of `synod members`, without a cluster.
 
 use super::*;
-use crate::cli::Cli;
-use crate::cli::args::Command;
+use crate::Cli;
+use crate::args::Command;
 use MemberRole::{Learner, Voter};
 use clap::Parser;
 

@@ -7,8 +7,8 @@
 //! It uses only debug commands that the nodes of an older release also know. They are the ones that get upgraded.
 
 use super::node::{self, obstacle};
-use crate::cli::diagnosis::is_full;
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::diagnosis::is_full;
+use crate::{CliError, CliResult, Exit, Global};
 use std::thread;
 use std::time::{Duration, Instant};
 use synod_client::probe::{DebugError, PROBE_TIMEOUT, Survey};

@@ -1,6 +1,6 @@
 //! Asks a node for `/readyz` or `/livez`, which need no certificate and no user.
 
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::{CliError, CliResult, Exit, Global};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Asks a node for its readiness through its client port, as `synod ready --endpoints` and `--all` do.
 
 use super::http;
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::{CliError, CliResult, Exit, Global};
 use serde_json::Value;
 use synod_client::probe::{DebugError, DebugPort, ReplyEnd, Survey};
 use synod_command::console::{print_error, report};

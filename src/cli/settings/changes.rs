@@ -2,7 +2,7 @@
 //!
 //! Not here: the syntax of the values ([`synod_gateway::settings`]).
 
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 use synod_engine::machine::CachePrefix;
@@ -14,7 +14,7 @@ const LIMIT: &str = "limit";
 
 /// `NAME=VALUE`, with a name that exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Assignment {
+pub(crate) struct Assignment {
     name: &'static str,
     value: String,
 }
@@ -41,7 +41,7 @@ impl FromStr for Assignment {
 }
 
 /// The settings after these assignments.
-pub(in crate::cli) fn assign(before: &ClusterConfig, assignments: &[Assignment]) -> CliResult<ClusterSettings> {
+pub(crate) fn assign(before: &ClusterConfig, assignments: &[Assignment]) -> CliResult<ClusterSettings> {
     assign_by(|values, name, value| set(&before.founding, values, name, value), &before.settings, assignments)
 }
 

@@ -4,7 +4,7 @@
 //! keys of the cluster, one that is called `FILE` or `DIR` takes files.
 
 use super::NOT_HERE;
-use crate::cli::{Global, args};
+use crate::{Global, args};
 use bytes::Bytes;
 use clap::{Arg, ArgAction, Command};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};

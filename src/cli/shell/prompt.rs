@@ -3,7 +3,7 @@
 use super::complete::Completion;
 use super::statement::{ReadError, Source, Statement};
 use super::{Ran, Shell};
-use crate::cli::{CliResult, Exit, Global};
+use crate::{CliResult, Exit, Global};
 use rustix::termios::{QueueSelector, tcflush};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;

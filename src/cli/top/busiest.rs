@@ -3,8 +3,8 @@
 use super::cells::{ago, align, client_name, figure, key_suffix, sort_descending, word};
 use super::clients::Clients;
 use super::sign_ins::FailedSignIns;
-use crate::cli::Global;
-use crate::cli::observe::Observation;
+use crate::Global;
+use crate::observe::Observation;
 use serde_json::{Map, Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -23,11 +23,11 @@ const NUMBER_COLUMNS: usize = 3;
 
 /// The busiest clients and keys of a cluster.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct Busiest {
+pub(crate) struct Busiest {
     clients: Clients,
     failed_sign_ins: FailedSignIns,
     /// Each with the node that ran it, longest total time first.
-    pub(in crate::cli) slow_commands: Vec<(u16, SlowCommand)>,
+    pub(crate) slow_commands: Vec<(u16, SlowCommand)>,
     /// Each with its node: connected ones first, and then the latest drops.
     slow_readers: Vec<(u16, Backlog)>,
     keys: BTreeMap<Vec<u8>, KeyRate>,
@@ -51,7 +51,7 @@ struct KeyRate {
 
 impl Busiest {
     /// Asks the nodes that have just answered. `None`: they gave no reports, as for a user without the monitor right.
-    pub(in crate::cli) fn ask(global: &Global, observation: &Observation) -> io::Result<Option<Busiest>> {
+    pub(crate) fn ask(global: &Global, observation: &Observation) -> io::Result<Option<Busiest>> {
         if observation.reports.is_none() {
             return Ok(None);
         }

@@ -1,6 +1,6 @@
 //! The cells and the layout of the tables below the nodes. Names come from clients, so all of them are escaped.
 
-use crate::cli::table;
+use crate::table;
 use std::time::Duration;
 use synod_command::render::quote;
 use synod_proto::units::round_duration;

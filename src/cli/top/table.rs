@@ -2,11 +2,11 @@
 //!
 //! Not here: the terminal ([`super::screen`]).
 
-use crate::cli::diagnosis::check;
-use crate::cli::observe::{Facts, Node, Observation};
-use crate::cli::quota::Usage;
-use crate::cli::status;
-use crate::cli::table::align;
+use crate::diagnosis::check;
+use crate::observe::{Facts, Node, Observation};
+use crate::quota::Usage;
+use crate::status;
+use crate::table::align;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! A trace as a Mermaid sequence diagram.
 //!
-//! Not here: what is shown ([`super::scene`]), and Mermaid's syntax ([`synod_sim::diagram`]).
+//! Not here: what is shown ([`super::scene`]), and Mermaid's syntax ([`synod_command::diagram`]).
 
 use super::scene::{CLIENTS, Kind, Scene};
-use synod_sim::diagram::Diagram;
+use synod_command::diagram::Diagram;
 
 /// The text of the diagram.
 pub(super) fn diagram(scene: &Scene) -> String {

@@ -2,8 +2,8 @@
 
 use super::cluster::{IF_BEHIND, check_tls, users_of, with_users};
 use super::{file, reuse_of, show};
-use crate::cli::cluster_config::{Editor, NO_TABLE, VoterFlag};
-use crate::cli::{CliError, CliResult, Exit, Global, Output};
+use crate::cluster_config::{Editor, NO_TABLE, VoterFlag};
+use crate::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use serde_json::json;
 use std::path::PathBuf;

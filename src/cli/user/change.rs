@@ -1,7 +1,7 @@
 //! A change to one user, whether in the cluster or in a file: what it does to the user's line, and what it says.
 
 use super::show::{describe, rights_of};
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use synod_gateway::access::{Grant, Reuse, SecretHash, User, UserLine};
 use synod_proto::wire::Secret;
 

@@ -6,8 +6,8 @@
 
 use super::cluster::users_of;
 use super::{apply_command, show};
-use crate::cli::cluster_config::{self, Editor, VoterFlag};
-use crate::cli::{CliError, CliResult, Exit, Global, Output, exit};
+use crate::cluster_config::{self, Editor, VoterFlag};
+use crate::{CliError, CliResult, Exit, Global, Output, exit};
 use clap::Args;
 use serde_json::json;
 use std::fs::File;

@@ -1,8 +1,8 @@
 //! The changes of `synod user` to the cluster's own users.
 
 use super::change::{Change, Edit, advice_on_reuse};
-use crate::cli::cluster_config::{self, Editor, NO_TABLE, VoterFlag};
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::cluster_config::{self, Editor, NO_TABLE, VoterFlag};
+use crate::{CliError, CliResult, Exit, Global};
 use synod_client::tls::Who;
 use synod_command::console::print_note;
 use synod_gateway::access::{Grant, Reuse, User, UserTable, UserTableError};
@@ -17,13 +17,13 @@ pub(super) fn read(global: &Global, voter: VoterFlag) -> CliResult<UserTable> {
 }
 
 /// The users of a table, with their history.
-pub(in crate::cli) fn users_of(config: &ClusterConfig) -> CliResult<UserTable> {
+pub(crate) fn users_of(config: &ClusterConfig) -> CliResult<UserTable> {
     let users = UserTable::new(&config.users, &config.users_history);
     users.map_err(|error| CliError::new(Exit::Protocol, format!("cannot read the cluster's users: {error}")))
 }
 
 /// The same table with other users.
-pub(in crate::cli) fn with_users(config: &ClusterConfig, users: &UserTable) -> ClusterConfig {
+pub(crate) fn with_users(config: &ClusterConfig, users: &UserTable) -> ClusterConfig {
     ClusterConfig { users: users.text().into(), users_history: users.history(), ..config.clone() }
 }
 

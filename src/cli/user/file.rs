@@ -3,7 +3,7 @@
 //! `docs/reference/security.md` has the rules that users see.
 
 use super::change::{Change, Edit, advice_on_reuse};
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -22,7 +22,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// The text of the file, and the users in it.
-pub(in crate::cli) fn read(path: &Path) -> CliResult<(String, Users)> {
+pub(crate) fn read(path: &Path) -> CliResult<(String, Users)> {
     let text = text::read(path, FILE_BYTES_MAX).map_err(CliError::not_done)?;
     let users = parse(path, &text)?;
     Ok((text, users))
@@ -119,7 +119,7 @@ fn unwritable(path: &Path, error: &io::Error) -> CliError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Exit;
+    use crate::Exit;
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt;
     use synod_gateway::access::Grant;

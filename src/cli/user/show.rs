@@ -1,7 +1,7 @@
 //! What `synod user` prints: secrets, rights and lists of users.
 
-use crate::cli::table::table;
-use crate::cli::{CliError, CliResult, Output};
+use crate::table::table;
+use crate::{CliError, CliResult, Output};
 use serde_json::{Value, json};
 use std::fs::{File, Permissions};
 use std::io;

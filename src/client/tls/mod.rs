@@ -15,8 +15,9 @@ mod credentials;
 mod failure;
 mod pem;
 mod session;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod validity;

@@ -1,5 +1,7 @@
 //! Certificates for tests.
 
+#![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "test support")]
+
 use crate::tls::{Credentials, Files};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType,
@@ -9,24 +11,24 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 /// A CA with a directory for its files. All root CAs have the same common name.
-pub(crate) struct Authority {
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    pub(crate) directory: TempDir,
+    pub directory: TempDir,
 }
 
 impl Authority {
-    pub(crate) fn new() -> Authority {
+    pub fn new() -> Authority {
         Authority::until(4000)
     }
 
     /// A root CA that expires when this year begins.
-    pub(crate) fn until(year: i32) -> Authority {
+    pub fn until(year: i32) -> Authority {
         let issuer = CertifiedIssuer::self_signed(ca_params("test CA", year), KeyPair::generate().unwrap());
         Authority::of(issuer.unwrap())
     }
 
     /// Like [`Authority::issue`], through an intermediate CA that expires when this year begins.
-    pub(crate) fn issue_chain(&self, name: &str, uri: &str, year: i32) -> Files {
+    pub fn issue_chain(&self, name: &str, uri: &str, year: i32) -> Files {
         let key = KeyPair::generate().unwrap();
         let issuer = CertifiedIssuer::signed_by(ca_params("intermediate CA", year), key, &self.issuer);
         let intermediate = Authority::of(issuer.unwrap());
@@ -44,12 +46,12 @@ impl Authority {
         Authority { issuer, directory }
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
     /// Writes a certificate for these URIs and its key, as `NAME.crt` and `NAME.key`.
-    pub(crate) fn issue(&self, name: &str, uris: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Files {
+    pub fn issue(&self, name: &str, uris: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Files {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         let uris = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap()));
@@ -64,12 +66,12 @@ impl Authority {
         self.files(&files[0], &files[1])
     }
 
-    pub(crate) fn files(&self, certificate: &Path, key: &Path) -> Files {
+    pub fn files(&self, certificate: &Path, key: &Path) -> Files {
         Files { ca: self.path("ca.crt"), own: Some((certificate.into(), key.into())) }
     }
 
     /// Credentials for one URI.
-    pub(crate) fn credentials(&self, uri: &str) -> Credentials {
+    pub fn credentials(&self, uri: &str) -> Credentials {
         let file = uri.replace(['/', ':'], "_");
         Credentials::load(&self.issue(&file, &[uri], |_| {})).unwrap()
     }

@@ -29,11 +29,13 @@ mod data;
 pub(crate) mod digest;
 #[expect(hidden_glob_reexports, reason = "`synod_proto::kv::history` is used under that name")]
 mod history;
+pub mod inspection;
 pub(crate) mod programs;
 mod reads;
 pub mod state;
 mod store;
 mod tables;
+#[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! For tests: short forms of commands, and a state that is written and read without a cluster.
 
+pub use super::inspection::{LargeString, large_string, wrong_index};
+
 use super::command::EntryContent;
-use super::data::paged::LARGE_STRING_BYTES_MIN;
 use super::query::PAGE_BYTES;
 use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
@@ -25,29 +26,6 @@ fn read(state: &State, op: &RequestOp, now: LogTime) -> Option<Outcome> {
         _ => return None,
     };
     Some(answer.map_or(not_done(Code::WrongType, ""), |answer| Outcome::Done(Served::Done(state.done(answer)))))
-}
-
-/// `totals-match-contents`: the name of an index of `state` that differs from its table. It reads the whole state.
-pub fn wrong_index(state: &State) -> Option<&'static str> {
-    if state.clients().is_indexed() {
-        state.store().wrong_index()
-    } else {
-        Some("client records")
-    }
-}
-
-/// How a state holds a string of at least 16 KiB.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LargeString {
-    pub is_paged: bool,
-    /// Its digest is a sum over its pages.
-    pub is_summed: bool,
-}
-
-/// `None`: `key` holds no such string.
-pub fn large_string(state: &State, key: &[u8]) -> Option<LargeString> {
-    let stored = state.visible(key).filter(|stored| stored.string().len() >= LARGE_STRING_BYTES_MIN)?;
-    Some(LargeString { is_paged: stored.paged().is_some(), is_summed: stored.mark().sums_pages() })
 }
 
 pub fn not_done(code: Code, detail: &str) -> Outcome {

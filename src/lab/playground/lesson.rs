@@ -7,7 +7,7 @@ use super::script::{Run, Script, ScriptError};
 use crate::stage::journal::Journal;
 use crate::stage::records::{Fate, MessageRecord, NoteRecord, Tone};
 use std::collections::BTreeSet;
-use synod_sim::diagram::Diagram;
+use synod_command::diagram::Diagram;
 use synod_sim::lessons::{LESSONS, Lesson};
 
 /// A step with more heartbeats than this only lets time pass, and the diagram leaves them out.

@@ -1,6 +1,6 @@
 //! When the replies to a pipeline of commands that join no batch are written.
 
-use super::bench::Bench;
+use super::Bench;
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_paxos::Slot;

@@ -1,7 +1,7 @@
 //! Many clients upload at once, and the node's memory for connections still holds.
 
-use super::bench::{Bench, found, request};
 use super::resp;
+use super::{Bench, found, request};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::time::Duration;

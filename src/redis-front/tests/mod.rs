@@ -1,7 +1,5 @@
 //! The front within a gateway. Each test plays the sockets and the machine.
 
-#[path = "../../gateway/testing.rs"]
-mod bench;
 mod deferred_writes;
 mod floods;
 mod rules;
@@ -11,13 +9,15 @@ mod stalls;
 mod users;
 
 use crate::RedisFront;
-use synod_gateway::{
-    Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts, access, buffers, config, front, monitor,
-};
+use synod_gateway::front::Shared;
+use synod_gateway::testing::{BenchWith, TestFront, found, frames, request};
 
-/// The front of a `Bench`.
-fn new_front(shared: &mut front::Shared) -> RedisFront {
-    RedisFront::new(shared, None)
+type Bench = BenchWith<RedisFront>;
+
+impl TestFront for RedisFront {
+    fn for_test(shared: &mut Shared) -> RedisFront {
+        RedisFront::new(shared, None)
+    }
 }
 
 /// The words as an array of bulk strings, which is how client libraries send a command.

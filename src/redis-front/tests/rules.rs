@@ -1,7 +1,7 @@
 //! The gateway's rules for every protocol, and what they mean for Redis clients.
 
-use super::bench::{Bench, found};
 use super::resp;
+use super::{Bench, found};
 use std::time::Duration;
 use synod_gateway::limits::FRAME_TIMEOUT;
 use synod_gateway::{Held, Port};

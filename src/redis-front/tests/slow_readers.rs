@@ -1,6 +1,6 @@
 //! Clients whose sockets take no output for a long time, in a node that has 32 MiB for its connections.
 
-use super::bench::{Bench, found, frames};
+use super::{Bench, found, frames};
 use crate::limits::REDIS_READER_PATIENCE;
 use std::time::Duration;
 use synod_gateway::limits::{LINGER, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES};

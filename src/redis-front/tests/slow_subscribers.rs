@@ -1,7 +1,7 @@
 //! Subscribers with a backlog, in a node that has 8 MiB for its connections unless a test says otherwise.
 
-use super::bench::{Bench, found};
 use super::resp;
+use super::{Bench, found};
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_gateway::limits::SLOW_READER_TIMEOUT;

@@ -1,6 +1,6 @@
 //! Writes that may have waited through a stall of their node.
 
-use super::bench::{Bench, found};
+use super::{Bench, found};
 use std::time::Duration;
 use synod_engine::kv::testing::not_done;
 use synod_gateway::Port;

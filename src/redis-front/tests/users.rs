@@ -1,6 +1,6 @@
 //! How the sessions of every port follow the users in the cluster's table.
 
-use super::bench::{Bench, frames, request};
+use super::{Bench, frames, request};
 use std::sync::Arc;
 use std::time::Duration;
 use synod_engine::connections::Channel;

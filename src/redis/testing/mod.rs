@@ -7,12 +7,11 @@ mod grammar;
 mod recording;
 mod replies;
 mod server;
-mod value;
 
+pub use crate::value::Value;
 pub use comparison::{Comparison, Difference, End, Pair, Side, check_replies};
 pub use grammar::Grammar;
 pub use server::{Connection, Server, pipeline, unix_ms};
-pub use value::Value;
 
 use crate::Executor;
 use crate::program::{Body, Outcome, Program, RedisUnit};

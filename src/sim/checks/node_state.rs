@@ -8,7 +8,7 @@ use super::verdict::{CheckResult, fail};
 use super::{Checks, SlotState};
 use crate::report::narrate;
 use synod_engine::kv::State;
-use synod_engine::kv::testing::wrong_index;
+use synod_engine::kv::inspection::wrong_index;
 use synod_engine::machine::Machine;
 use synod_engine::snapshots::SnapshotInfo;
 use synod_engine::storage::snapshot::temporary_name;

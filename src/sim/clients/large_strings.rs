@@ -11,7 +11,7 @@ use crate::prng::{Prng, Stream};
 use crate::report::Violation;
 use fastrand::Rng;
 use synod_engine::kv::State;
-use synod_engine::kv::testing::{LargeString, large_string};
+use synod_engine::kv::inspection::{LargeString, large_string};
 use synod_proto::versions::Capability;
 
 /// It is among the keys of the Redis clients, which the history leaves out.

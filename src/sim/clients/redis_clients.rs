@@ -15,7 +15,6 @@ use crate::network::Host;
 use crate::options::{OpId, Options};
 use crate::prng::{Prng, Stream};
 use crate::queue::Event;
-use crate::redis::{Cache, Conversation, History, Outcome, WrongReply};
 use crate::report::Violation;
 use fastrand::Rng;
 use std::collections::BTreeMap;
@@ -23,6 +22,7 @@ use std::ops::Range;
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_paxos::time::Time;
+use synod_workload::redis::{Cache, Conversation, History, Outcome, WrongReply};
 
 /// The client number in the [`OpId`]s of the first Redis client, whatever the number of other clients.
 pub(crate) const FIRST_NAME: usize = 100;

@@ -5,12 +5,12 @@
 //!
 //! Not here: Mermaid's syntax ([`super::diagram`]).
 
-use super::diagram::Diagram;
 use super::narrate;
 use super::transcript::{Line, LineKind, Transit};
 use crate::network::Host;
 use crate::shrink::SmallestRun;
 use std::collections::BTreeSet;
+use synod_command::diagram::Diagram;
 
 /// Largest number of arrows and notes in a diagram.
 pub(crate) const SCENES_MAX: usize = 40;

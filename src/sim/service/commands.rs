@@ -4,9 +4,9 @@ use super::connections::{MOMENT, connect};
 use super::dialect::resp;
 use super::phase::{Service, key, require};
 use crate::network::Host;
-use crate::redis::{ParseError, Reply};
 use crate::report::Violation;
 use synod_gateway::Port;
+use synod_workload::redis::{ParseError, Reply};
 
 impl Service<'_> {
     /// Opens a Redis connection to each of these nodes.

@@ -4,7 +4,6 @@ use super::export::Export;
 use super::limits::LARGE_BYTES;
 use super::phase::{ORDINARY, STEADY, Service, await_health, key, require};
 use crate::node::StopCause;
-use crate::redis::Reply;
 use crate::report::Violation;
 use bytes::Bytes;
 use synod_client::tasks::removal::Removal;
@@ -13,6 +12,7 @@ use synod_proto::kv::Range;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
+use synod_workload::redis::Reply;
 
 /// The events that are counted when a run has imported its export, and when it has popped a large job at a full quota.
 pub(super) const EVENTS: [&str; 2] = ["imports its export", "drains a full quota"];

@@ -4,9 +4,9 @@
 
 use super::connections::{MOMENT, connect};
 use super::phase::{ORDINARY, Service, require};
-use crate::redis::Reply;
 use crate::report::Violation;
 use synod_gateway::Port;
+use synod_workload::redis::Reply;
 
 pub(super) const EVENT: &str = "subscribers counted at all members";
 const CHANNEL: &str = "news";

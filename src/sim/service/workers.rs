@@ -9,10 +9,10 @@
 
 use super::phase::{ORDINARY, Service, key, require};
 use crate::node::env::Arrival;
-use crate::redis::Reply;
 use crate::report::Violation;
 use std::ops::Range;
 use std::time::Duration;
+use synod_workload::redis::Reply;
 
 /// The events that are counted if jobs had to wait for memory, and when two nodes have shared jobs.
 pub(super) const EVENTS: [&str; 3] = ["slow readers at the leader", "slow readers at a follower", "waiters take turns"];

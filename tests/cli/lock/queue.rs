@@ -11,7 +11,7 @@ use std::process::Child;
 use std::time::Duration;
 use synod::client::blocking::Client;
 use synod::kv::Range;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 pub(super) fn waiters(client: &mut Client, name: &str) -> usize {
     client.entries(Range::of_prefix(format!("lock-queue/{name}/"))).count()

@@ -23,7 +23,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use synod::kv::{Action, Expires, Range, Txn};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// The action and key of each line.
 fn actions(output: &str) -> Vec<String> {

@@ -8,7 +8,7 @@ use crate::support::{TestCluster, start_default_cluster};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_cluster::local::API_ADDRESS;
 
 /// The host of the other site, and a host name of a stranger that leads to the node.
 const SITE: &str = "site.example";

@@ -7,7 +7,7 @@ use crate::support::redis::Redis;
 use crate::support::run::Run;
 use crate::support::{PATIENCE, TestCluster, client};
 use serde_json::json;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 /// Writes these values to a new key, and opens its history. Returns the rows of each change, the oldest first. They have a
 /// sign as in a patch, and marks in «».

@@ -13,7 +13,7 @@ use std::time::Duration;
 use synod::client::blocking::{self, LockOptions};
 use synod::client::{Options, asynchronous};
 use synod::kv::{Action, Condition, Expect, Range, Ttl, Txn};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -15,7 +15,7 @@ use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
+use synod_cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
 const API_AND_REDIS: [&str; 4] = [API[0], API[1], "--redis-listen", REDIS_ADDRESS];

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::time::Duration;
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_cluster::local::API_ADDRESS;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The TTL in the recipes for discovery and elections.

@@ -16,7 +16,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use synod::kv::{Range, Versioned};
-use synod_lab::cluster::local::API_ADDRESS;
+use synod_cluster::local::API_ADDRESS;
 
 const HOST: &str = "synod.example";
 const WRITERS_PER_KIND: usize = 4;

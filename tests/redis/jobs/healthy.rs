@@ -12,7 +12,7 @@ use crate::support::{http_get, start_default_cluster};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{ChildStdout, Command, Stdio};
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 
 const WORKERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/redis/clients");
 const CLIENTS: [&str; 8] = ["redis-py", "ioredis", "redis", "redis4", "jedis", "lettuce", "redisson", "go-redis"];

@@ -15,8 +15,8 @@ use synod::client::{Options, Security};
 use synod::kv::Range;
 use synod::paxos::NodeId;
 use synod::tls::Files;
+use synod_cluster::local::LocalCluster;
 use synod_gateway::access::Reuse;
-use synod_lab::cluster::local::LocalCluster;
 use synod_node::certs::{Folder, Holder};
 
 /// Writes until it is stopped. Every write must succeed.

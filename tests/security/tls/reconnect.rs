@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod::client::{ClientMachine, End, Options, Pool};
 use synod::tls::{Credentials, Expected, Session};
 use synod::wire::{Frame, Hello, RequestOp, frame};
-use synod_lab::cluster::local::LocalCluster;
+use synod_cluster::local::LocalCluster;
 use synod_node::certs::Holder;
 
 /// A restarted follower takes part again within this time.

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 use synod::paxos::NodeId;
 use synod::tls::Files;
-use synod_lab::cluster::local::REDIS_ADDRESS;
+use synod_cluster::local::REDIS_ADDRESS;
 use synod_node::certs::{Folder, Holder};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -2,7 +2,7 @@
 
 use super::folder::EmptyFolder;
 use super::git::{GitDirectories, git, read_settings, working_copy};
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;

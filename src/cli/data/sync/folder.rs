@@ -4,7 +4,7 @@
 //! `docs/reference/cli.md` has the rules that users see.
 
 use super::private::PrivateFiles;
-use crate::cli::{CliError, CliResult};
+use crate::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -13,7 +13,7 @@ mod writes;
 
 use super::show::{confirm, line, show_error};
 use super::undo::{self, Affected, Trail};
-use crate::cli::{CliError, CliResult, Exit, Global, Output};
+use crate::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use folder::{EmptyFolder, Folder};
 use plan::{Step, Verdict};
@@ -39,7 +39,7 @@ use writes::{Stop, Written};
 /// It writes nothing and exits with 2 if the folder has no files, if a file is unreadable or too large, or if a
 /// symbolic link is broken or leads out of the folder.
 #[derive(Args, Clone, Debug)]
-pub(in crate::cli) struct SyncArgs {
+pub(crate) struct SyncArgs {
     /// The folder to read, with its subfolders
     folder: PathBuf,
     /// What precedes a file's path in its key, such as config/; it must end with one of / : . - _
@@ -80,7 +80,7 @@ enum Outcome {
 }
 
 /// Compares the folder with the stored keys, prints the plan, and writes it unless there is a reason to stop.
-pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
+pub(crate) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let prefix = args.prefix.as_bytes();
     // The prefix `app` would also cover `apple/`, and an unset shell variable would cover every key.
     if !prefix.last().is_some_and(|last| b"/:.-_".contains(last)) {

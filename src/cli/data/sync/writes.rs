@@ -2,9 +2,9 @@
 
 use super::moves;
 use super::plan::{Step, Verdict};
-use crate::cli::data::settling::SettlingPipeline;
-use crate::cli::data::undo::Trail;
-use crate::cli::{CliError, CliResult};
+use crate::data::settling::SettlingPipeline;
+use crate::data::undo::Trail;
+use crate::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;

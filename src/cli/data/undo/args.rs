@@ -1,7 +1,7 @@
 //! The arguments of `synod undo`.
 
 use super::revisions::Revisions;
-use crate::cli::CliResult;
+use crate::CliResult;
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use std::ffi::OsString;
@@ -25,7 +25,7 @@ use synod_redis::database;
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
 #[command(group(ArgGroup::new("mistake").args(["revisions", "flush", "to", "resume"]).required(true)))]
-pub(in crate::cli) struct UndoArgs {
+pub(crate) struct UndoArgs {
     /// The revisions to take back, such as 1042 or 1042..1045. Any revision of a large write stands for all of it
     #[arg(value_name = "REV")]
     pub(super) revisions: Vec<Revisions>,

@@ -4,7 +4,7 @@ use super::packing::{Pack, pack_fields};
 use super::selection::Selection;
 use super::state::State;
 use super::versions::Versions;
-use crate::cli::data::sweeps::{Sweep, Sweeps};
+use crate::data::sweeps::{Sweep, Sweeps};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::Tree;

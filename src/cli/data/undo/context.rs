@@ -2,8 +2,8 @@
 
 use super::args::UndoArgs;
 use super::memory::Memory;
-use crate::cli::diagnosis::STATUS_TIMEOUT;
-use crate::cli::{CliError, Global};
+use crate::diagnosis::STATUS_TIMEOUT;
+use crate::{CliError, Global};
 use bytes::Bytes;
 use std::io;
 use synod_client::blocking::{Client, Error, Pipeline};

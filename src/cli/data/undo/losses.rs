@@ -3,9 +3,9 @@
 use super::context::ask_all;
 use super::state::State;
 use super::versions::page_of;
-use crate::cli::collection_writes::requests::node_status;
-use crate::cli::data::history::{OTHER_SOURCES, each_change};
-use crate::cli::{Global, du};
+use crate::collection_writes::requests::node_status;
+use crate::data::history::{OTHER_SOURCES, each_change};
+use crate::{Global, du};
 use bytes::Bytes;
 use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
@@ -28,7 +28,7 @@ struct Loss {
 }
 
 /// The warning before all keys with this prefix are deleted. `None`: an undo could restore all their collections.
-pub(in crate::cli) fn forecast(global: &Global, prefix: &[u8]) -> Option<String> {
+pub(crate) fn forecast(global: &Global, prefix: &[u8]) -> Option<String> {
     let mut sum = CollectionSum::default();
     let measured = du::each_page(global, prefix, |page: SizesView| sum = sum.and(page.collections.unwrap_or_default()));
 
@@ -47,7 +47,7 @@ pub(in crate::cli) fn forecast(global: &Global, prefix: &[u8]) -> Option<String>
 }
 
 /// Names the collections that these revisions, which ascend, have ended for good. Their keys begin with `prefix`.
-pub(in crate::cli) fn warn(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) {
+pub(crate) fn warn(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) {
     let losses = match find(global, client, prefix, revisions) {
         Ok(losses) => losses,
         // Then this user can undo nothing of it, whatever its type.

@@ -30,17 +30,17 @@ mod trail;
 mod versions;
 mod write;
 
-pub(in crate::cli) use args::UndoArgs;
-pub(in crate::cli) use offer::{Affected, offer};
+pub(crate) use args::UndoArgs;
+pub(crate) use offer::{Affected, offer};
 pub(super) use report::step_line;
-pub(in crate::cli) use trail::Trail;
+pub(crate) use trail::Trail;
 
 use super::history::{OTHER_SOURCES, is_compacted};
 use super::show::show_error;
-use crate::cli::collection_writes::requests::node_status;
-use crate::cli::collection_writes::usage::overheads_of;
-use crate::cli::data::sweeps::Sweeps;
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::collection_writes::requests::node_status;
+use crate::collection_writes::usage::overheads_of;
+use crate::data::sweeps::Sweeps;
+use crate::{CliError, CliResult, Exit, Global};
 use context::{Context, UndoError, is_forbidden};
 use decide::Decisions;
 use memory::Memory;
@@ -51,7 +51,7 @@ use synod_client::blocking::Client;
 use synod_command::console::{print_error, print_note};
 use synod_proto::kv::Range;
 
-pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
+pub(crate) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let range = args.range()?;
     refusals::check_arguments(args)?;
 

@@ -2,9 +2,9 @@
 
 use super::losses;
 use super::revisions::Revisions;
-use crate::cli::Global;
-use crate::cli::data::history::{OTHER_SOURCES, last_revision};
-use crate::cli::global::cluster_flags;
+use crate::Global;
+use crate::data::history::{OTHER_SOURCES, last_revision};
+use crate::global::cluster_flags;
 use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
 use synod_command::console::{print_error, print_note};
@@ -14,13 +14,13 @@ use synod_proto::wire::{RequestOp, Served};
 
 /// The keys that a command may have replaced or deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::cli) enum Affected {
+pub(crate) enum Affected {
     Strings,
     AnyKeys,
 }
 
 /// As [`print_command`], but only on a terminal.
-pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], revisions: Vec<u64>) -> bool {
+pub(crate) fn offer(global: &Global, client: &mut Client, prefix: &[u8], revisions: Vec<u64>) -> bool {
     io::stdout().is_terminal() && print_command(global, client, prefix, revisions, Affected::AnyKeys)
 }
 

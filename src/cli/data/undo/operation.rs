@@ -3,7 +3,7 @@
 //! `undo-restores-jobs-before-queues`: A waiting worker takes a job as soon as its queue exists, and drops it if the job's own
 //! key is absent. So the writes run in [phases](Phase), and each phase begins when the one before it is complete.
 
-use crate::cli::collection_writes::entry::Entry;
+use crate::collection_writes::entry::Entry;
 use bytes::Bytes;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;

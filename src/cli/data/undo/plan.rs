@@ -3,8 +3,8 @@
 use super::decide::{Decisions, Step, Verdict};
 use super::operation::{Phase, TxnSize, Write};
 use super::state::Shape;
-use crate::cli::collection_writes::entry::Entry;
-use crate::cli::collection_writes::usage::{entry_usage, lease_usage, ttl_usage};
+use crate::collection_writes::entry::Entry;
+use crate::collection_writes::usage::{entry_usage, lease_usage, ttl_usage};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_engine::kv::{Overheads, string_usage};

@@ -5,9 +5,9 @@ use super::decide::{Step, Verdict};
 use super::plan::Plan;
 use super::revisions::Revisions;
 use super::state::{Shape, State};
-use crate::cli::data::history::OTHER_SOURCES;
-use crate::cli::data::show::line;
-use crate::cli::{Exit, Global, Output};
+use crate::data::history::OTHER_SOURCES;
+use crate::data::show::line;
+use crate::{Exit, Global, Output};
 use serde_json::{Map, Value, json};
 use std::io;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ pub(super) struct Summary {
 }
 
 /// One line of a plan.
-pub(in crate::cli::data) fn step_line(global: &Global, action: &str, key: &[u8], words: &str) -> Vec<u8> {
+pub(in crate::data) fn step_line(global: &Global, action: &str, key: &[u8], words: &str) -> Vec<u8> {
     if global.output == Output::Text {
         return [action.as_bytes(), b"\t", &render::field(key), b"\t", words.as_bytes(), b"\n"].concat();
     }

@@ -1,7 +1,7 @@
 //! A key at one point of the history.
 
 use super::packing::{Pack, pack_as, pack_fields};
-use crate::cli::data::changes::malformed;
+use crate::data::changes::malformed;
 use bytes::Bytes;
 use std::hash::{BuildHasher, RandomState};
 use std::io;

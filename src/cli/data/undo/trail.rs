@@ -4,8 +4,8 @@
 
 use super::offer::{Affected, print_command, with_scope};
 use super::revisions::Revisions;
-use crate::cli::Global;
-use crate::cli::data::show::show_unknown_writes;
+use crate::Global;
+use crate::data::show::show_unknown_writes;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use synod_client::{End, WriteId};
 use synod_command::console::{print_error, signals};
 
 /// What a command has written below a prefix.
-pub(in crate::cli) struct Trail<'a> {
+pub(crate) struct Trail<'a> {
     global: &'a Global,
     prefix: &'a [u8],
     /// `None`: no write has begun.
@@ -34,13 +34,13 @@ struct Begun {
 }
 
 impl<'a> Trail<'a> {
-    pub(in crate::cli) fn new(global: &'a Global, prefix: &'a [u8]) -> Trail<'a> {
+    pub(crate) fn new(global: &'a Global, prefix: &'a [u8]) -> Trail<'a> {
         Trail { global, prefix, begun: None, revisions: Vec::new(), is_incomplete: false, unknown: Vec::new() }
     }
 
     /// Must precede the first write, with a revision that the command has read. From then on, a signal does not end the
     /// process at once: see [`Trail::is_interrupted`].
-    pub(in crate::cli) fn begin_after(&mut self, after: u64) -> io::Result<()> {
+    pub(crate) fn begin_after(&mut self, after: u64) -> io::Result<()> {
         if self.begun.is_some() {
             return Ok(());
         }
@@ -55,31 +55,31 @@ impl<'a> Trail<'a> {
     }
 
     /// Whether a signal has arrived. The command must then begin no further write, and wait for the open ones.
-    pub(in crate::cli) fn is_interrupted(&self) -> bool {
+    pub(crate) fn is_interrupted(&self) -> bool {
         self.begun.as_ref().is_some_and(|begun| begun.is_interrupted.load(Ordering::SeqCst))
     }
 
-    pub(in crate::cli) fn revisions(&self) -> &[u64] {
+    pub(crate) fn revisions(&self) -> &[u64] {
         &self.revisions
     }
 
-    pub(in crate::cli) fn add_revision(&mut self, revision: u64) {
+    pub(crate) fn add_revision(&mut self, revision: u64) {
         self.revisions.insert(self.revisions.partition_point(|known| *known < revision), revision);
     }
 
     /// Notes a request that has ended, if it is a write whose outcome is unknown.
-    pub(in crate::cli) fn add_if_unknown<T>(&mut self, ended: &Ended<T>) {
+    pub(crate) fn add_if_unknown<T>(&mut self, ended: &Ended<T>) {
         self.is_incomplete |= matches!(ended.end, End::Unknown(_));
         self.unknown.extend(ended.write);
     }
 
     /// Notes that writes may have run whose revisions are not known.
-    pub(in crate::cli) fn mark_incomplete(&mut self) {
+    pub(crate) fn mark_incomplete(&mut self) {
         self.is_incomplete = true;
     }
 
     /// Prints the command that takes back all writes, or else how to find them.
-    pub(in crate::cli) fn report(self, client: &mut Client, affected: Affected) {
+    pub(crate) fn report(self, client: &mut Client, affected: Affected) {
         let Some(Begun { after, .. }) = self.begun else { return };
         if !self.is_incomplete {
             print_command(self.global, client, self.prefix, self.revisions, affected);

@@ -4,7 +4,7 @@
 use super::context::ask_all;
 use super::memory::Memory;
 use super::state::{State, digest, is_same_content};
-use crate::cli::collection_writes::clock::Clock;
+use crate::collection_writes::clock::Clock;
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -3,9 +3,9 @@
 //! It finds the change in its environment, and the value on its standard input, too, since an environment takes neither
 //! zero bytes nor long values. It runs as a [`job`], so that it does not outlive the watch.
 
-use crate::cli::data::changes::Change;
-use crate::cli::job::{self, Limit};
-use crate::cli::{CliError, CliResult, Exit, Global};
+use crate::data::changes::Change;
+use crate::job::{self, Limit};
+use crate::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use rustix::process::Signal;
 use std::cell::RefCell;

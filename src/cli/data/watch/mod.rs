@@ -11,8 +11,8 @@ mod hook;
 mod present;
 
 use super::changes::{Change, key_line};
-use crate::cli::data::show::show_error;
-use crate::cli::{CliError, CliResult, Exit, Global, Output, inherit};
+use crate::data::show::show_error;
+use crate::{CliError, CliResult, Exit, Global, Output, inherit};
 use backlog::{Backlog, Received};
 use burst::Burst;
 use hook::Hook;

@@ -4,7 +4,7 @@
 //! Pages arrive in key order and may be corrected later, so all are read first. Keys and values go to a temporary file.
 //! Memory holds 16 bytes per key, and the names of the keys that changed during the scan.
 
-use crate::cli::temp_dir::temp_dir;
+use crate::temp_dir::temp_dir;
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

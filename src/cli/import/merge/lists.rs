@@ -7,8 +7,8 @@
 
 use super::part::{ListEnd, Saved};
 use super::{Conflict, MergeError};
-use crate::cli::collection_writes::requests::Requests;
-use crate::cli::import::advice::ListPlace;
+use crate::collection_writes::requests::Requests;
+use crate::import::advice::ListPlace;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,10 +22,10 @@ const READS_MAX: u32 = 3;
 
 /// The place in the last list whose merge has begun. The thread that handles signals reads it too.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli::import) struct ListProgress(Arc<Mutex<Option<ListPlace>>>);
+pub(in crate::import) struct ListProgress(Arc<Mutex<Option<ListPlace>>>);
 
 impl ListProgress {
-    pub(in crate::cli::import) fn get(&self) -> Option<ListPlace> {
+    pub(in crate::import) fn get(&self) -> Option<ListPlace> {
         *self.lock()
     }
 
@@ -51,7 +51,7 @@ impl ListProgress {
 
     /// Waits for the write in flight, returns the place, and blocks the merge before its next part. For a process that is
     /// about to end.
-    pub(in crate::cli::import) fn freeze(&self) -> Option<ListPlace> {
+    pub(in crate::import) fn freeze(&self) -> Option<ListPlace> {
         let guard = self.lock();
         let place = *guard;
         std::mem::forget(guard);

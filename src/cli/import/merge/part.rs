@@ -13,7 +13,7 @@ const PART_BYTES: usize = 1 << 20;
 
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(in crate::cli::import) enum ListEnd {
+pub(in crate::import) enum ListEnd {
     /// Before the first element, where LPUSH and LPOP work
     Left,
     /// After the last element, where RPUSH and RPOP work
@@ -21,7 +21,7 @@ pub(in crate::cli::import) enum ListEnd {
 }
 
 impl ListEnd {
-    pub(in crate::cli::import) fn name(self) -> &'static str {
+    pub(in crate::import) fn name(self) -> &'static str {
         match self {
             ListEnd::Left => "left",
             ListEnd::Right => "right",

@@ -16,7 +16,7 @@ const REMEDY: &str = "run redis-server with `--appendonly yes` on a copy of its 
     `redis-cli --rdb dump.rdb`, and import that";
 
 /// The base of a directory, if it holds all data. The error says what it lacks.
-pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, String> {
+pub(in crate::import) fn whole_base(directory: &Path) -> Result<PathBuf, String> {
     let failed = |path: &Path, error: std::io::Error| format!("{}: {error}", text::name(path));
     let entries = fs::read_dir(directory).map_err(|error| error.to_string())?.flatten().map(|entry| entry.path());
     let manifests: Vec<PathBuf> =

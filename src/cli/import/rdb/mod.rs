@@ -10,7 +10,7 @@ pub(super) use append_only::whole_base;
 
 use super::input::Leniency;
 use super::unsupported::{NAMED_MAX, Unsupported};
-use crate::cli::collection_writes::entry::Entry;
+use crate::collection_writes::entry::Entry;
 use std::io::BufRead;
 use synod_command::console::counted;
 use synod_command::render::quote;

@@ -1,9 +1,9 @@
 //! A dump that Redis 7.0.15 wrote, and synthetic ones in the encodings of other versions.
 
 use super::Dump;
-use crate::cli::collection_lines::Lines;
-use crate::cli::collection_writes::entry::Entry;
-use crate::cli::import::input::Leniency;
+use crate::collection_lines::Lines;
+use crate::collection_writes::entry::Entry;
+use crate::import::input::Leniency;
 use std::collections::BTreeMap;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;

@@ -12,7 +12,7 @@ use synod_proto::kv::{
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, body};
 
 /// The fields of an entry, with its commands. If this build cannot decode it, `not_applicable` gives the reason.
-pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
+pub(in crate::inspect) fn entry(of: &Entry) -> Value {
     let kind = match of.kind {
         EntryKind::Batch => "batch".to_owned(),
         EntryKind::Noop => "noop".to_owned(),

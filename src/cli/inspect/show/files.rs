@@ -168,7 +168,7 @@ fn session_head(head: &SessionHead) -> Value {
 }
 
 /// A record of the log: its name and its fields.
-pub(in crate::cli::inspect) fn record(of: &Record) -> (&'static str, Value) {
+pub(in crate::inspect) fn record(of: &Record) -> (&'static str, Value) {
     let fields = match of {
         Record::Promised(ballot) | Record::Used(ballot) => json!({ "ballot": ballot.to_string() }),
         Record::Accepted { slot, ballot, entry: of } | Record::Copied { slot, ballot, entry: of } => json!({

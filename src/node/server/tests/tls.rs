@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::limits::HANDSHAKES_MAX;
-use crate::test_ca::Authority;
 use socket2::{Domain, Socket, Type};
 use std::fs;
 use std::net::TcpListener;
+use synod_client::tls::testing::Authority;
 use synod_client::tls::{Credentials, Expected, Failure, Files};
 use synod_gateway::config::{TlsConfig, TlsMode};
 use synod_gateway::first_line::is_tls;

@@ -11,7 +11,6 @@ use crate::clients::client::SimClient;
 use crate::faults::{Fault, FaultSet};
 use crate::options::Options;
 use crate::prng::Prng;
-use crate::redis::Reply;
 use crate::report::Violation;
 use crate::report::transcript::Transcript;
 use crate::world::World;
@@ -23,6 +22,7 @@ use synod_engine::kv::{Collection, State};
 use synod_engine::machine::Quota;
 use synod_gateway::Port;
 use synod_paxos::time::Time;
+use synod_workload::redis::Reply;
 
 const KEYS: [&str; 2] = ["h0", "h1"];
 const CLIENTS: usize = 4;

@@ -2,12 +2,12 @@
 //!
 //! Every command shows whether its field was present, so each reply is a check.
 
-use crate::redis::Reply;
 use crate::report::Violation;
 use fastrand::Rng;
 use std::time::Duration;
 use synod_paxos::Ballot;
 use synod_paxos::time::Time;
+use synod_workload::redis::Reply;
 
 const MILLION: u32 = 1_000_000;
 /// Stamps are whole milliseconds.

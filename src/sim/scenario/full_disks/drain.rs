@@ -6,7 +6,7 @@ use super::{PIPELINE_MAX, Run, TTL_SECONDS, Workload, ballast_key, session_key, 
 use crate::report::Violation;
 use std::time::Duration;
 use synod_engine::limits::FREE_SPACE_EVERY;
-use synod_redis::testing::Value;
+use synod_redis::value::Value;
 
 impl Run {
     /// Removes the items in the workload's way, while the ballast still takes its space. Then removes the rest, and writes again.

@@ -31,7 +31,7 @@ use site::Site;
 use synod_engine::limits::FREE_SPACE_EVERY;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_redis::testing::Value;
+use synod_redis::value::Value;
 
 /// A run writes about this many keys or jobs of the drawn size at most. Large values, the *ballast*, take the rest of the space.
 const ITEMS_MAX: u64 = 300;

@@ -12,7 +12,7 @@ use synod_engine::machine::Settings;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_redis::testing::Value;
+use synod_redis::value::Value;
 
 /// A refusal *lasts* if no command succeeds for this time.
 const LASTING: Duration = Duration::from_secs(4);

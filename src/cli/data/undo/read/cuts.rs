@@ -1,10 +1,10 @@
 //! Finds out whether the changes are only a part of a sweep or of a write.
 
 use super::{Changes, Context, Mistake, Selection, Span, Sweep, UndoError, incomplete, read_tracks};
-use crate::cli::data::changed_keys::each_outline;
-use crate::cli::data::history::{OTHER_SOURCES, each_change, is_compacted};
-use crate::cli::data::sweeps::UNKNOWN_PREFIX;
-use crate::cli::data::undo::revisions::Revisions;
+use crate::data::changed_keys::each_outline;
+use crate::data::history::{OTHER_SOURCES, each_change, is_compacted};
+use crate::data::sweeps::UNKNOWN_PREFIX;
+use crate::data::undo::revisions::Revisions;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::blocking::Error;
 use synod_engine::kv::Tree;

@@ -4,9 +4,9 @@
 //! must know the later changes of its keys. Its store is freed at the end, and only the old values remain.
 
 use super::{Context, Tracker, UndoError, VersionId, version_id};
-use crate::cli::archive::{self, Catalog};
-use crate::cli::data::changes::{Change, Outline};
-use crate::cli::{CliError, CliResult, Exit, restore, salvage};
+use crate::archive::{self, Catalog};
+use crate::data::changes::{Change, Outline};
+use crate::{CliError, CliResult, Exit, restore, salvage};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

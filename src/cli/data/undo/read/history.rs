@@ -2,8 +2,8 @@
 
 use super::tracker::{Tracker, describe_write, on_later};
 use super::{Clock, Context, State, Tracks, each_present};
-use crate::cli::data::changed_keys::{Span, each_change_of, each_outline, each_recent_outline};
-use crate::cli::data::history::{each_change, is_compacted, write_at};
+use crate::data::changed_keys::{Span, each_change_of, each_outline, each_recent_outline};
+use crate::data::history::{each_change, is_compacted, write_at};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_client::blocking::Error;

@@ -1,7 +1,7 @@
 //! Turns a stream of changes into the tracks of the undone keys. Files and the nodes' history feed it alike.
 
 use super::{Changes, Mistake, REFILLS_MAX, State, Sweep, Track};
-use crate::cli::data::changes::{Change, Outline};
+use crate::data::changes::{Change, Outline};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::io;

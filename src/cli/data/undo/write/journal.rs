@@ -8,9 +8,9 @@
 //! each write. A record is its length as a `u64`, its body, and the CRC-32 of that. Only the revision and the marks change.
 
 use super::records::Head;
-use crate::cli::data::undo::operation::{JOURNAL_FILE_BYTES_MIN, Write};
-use crate::cli::data::undo::packing::Pack;
-use crate::cli::temp_dir::temp_dir;
+use crate::data::undo::operation::{JOURNAL_FILE_BYTES_MIN, Write};
+use crate::data::undo::packing::Pack;
+use crate::temp_dir::temp_dir;
 use bytes::{Buf, Bytes};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Cursor, Read, Seek, SeekFrom, Write as _};

@@ -5,12 +5,12 @@
 
 use super::journal::{Open, WriteState};
 use super::writer::{CHANGED, MAY_BE_RESTORED, Stop, Writer};
-use crate::cli::collection_writes::entry::Entry;
-use crate::cli::collection_writes::large::{Outcome, Replacer};
-use crate::cli::collection_writes::loads::Loads;
-use crate::cli::collection_writes::requests::{as_plain_load, write};
-use crate::cli::data::undo::state::is_same_content;
-use crate::cli::data::undo::versions::{Versions, Wanted};
+use crate::collection_writes::entry::Entry;
+use crate::collection_writes::large::{Outcome, Replacer};
+use crate::collection_writes::loads::Loads;
+use crate::collection_writes::requests::{as_plain_load, write};
+use crate::data::undo::state::is_same_content;
+use crate::data::undo::versions::{Versions, Wanted};
 use std::{io, slice};
 use synod_client::blocking::Error;
 use synod_client::{Cause, End};

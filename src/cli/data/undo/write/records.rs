@@ -1,7 +1,7 @@
 //! The bodies of the records in a journal. A change of their form needs a new `journal::MAGIC`.
 
-use crate::cli::data::undo::operation::{Phase, Phase::*, Write};
-use crate::cli::data::undo::packing::{Pack, pack_as, pack_bytes, pack_fields};
+use crate::data::undo::operation::{Phase, Phase::*, Write};
+use crate::data::undo::packing::{Pack, pack_as, pack_bytes, pack_fields};
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 use synod_proto::kv::{Range, Ttl};

@@ -2,7 +2,7 @@
 
 use super::journal::{Open, WriteState};
 use super::writer::{Batch, CHANGED, MAY_BE_RESTORED, Stop, Writer};
-use crate::cli::data::undo::context::each_present;
+use crate::data::undo::context::each_present;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use synod_client::Cause;

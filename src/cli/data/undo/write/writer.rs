@@ -7,9 +7,9 @@
 
 use super::journal::{Journal, Open, WriteState};
 use super::{Context, Run};
-use crate::cli::collection_writes::large::Replacer;
-use crate::cli::data::undo::operation::{Phase, TxnSize, Write, is_lock_key};
-use crate::cli::data::undo::report::step_line;
+use crate::collection_writes::large::Replacer;
+use crate::data::undo::operation::{Phase, TxnSize, Write, is_lock_key};
+use crate::data::undo::report::step_line;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::{io, slice};

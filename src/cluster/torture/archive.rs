@@ -6,7 +6,7 @@
 //! down.
 
 use super::load::now;
-use crate::cluster::local::LocalCluster;
+use crate::local::LocalCluster;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;

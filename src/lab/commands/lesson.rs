@@ -1,11 +1,12 @@
 //! `synod lesson`: breaks one rule of the protocol and shows what goes wrong. Exit code 0 if it was shown, 1 if no
 //! check noticed.
 
-use super::{CliError, CliResult, Exit};
+use crate::playground::lesson::{Played, page};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use synod_command::console::print;
-use synod_lab::playground::lesson::{Played, page};
+use std::io;
+use std::process::ExitCode;
+use synod_command::console::{print, print_error};
 use synod_sim::lessons::{LESSONS, list};
 
 /// Break a Paxos rule on purpose and see what goes wrong; without a name, list the lessons
@@ -22,16 +23,21 @@ pub(super) struct LessonArgs {
     pub(super) page: bool,
 }
 
-pub(super) fn execute(args: &LessonArgs) -> CliResult {
+pub(super) fn execute(args: &LessonArgs) -> io::Result<ExitCode> {
     if args.name.is_none() && !args.page {
         print(list().as_bytes())?;
-        return Ok(Exit::Done);
+        return Ok(ExitCode::SUCCESS);
     }
 
     let mut lessons = Vec::new();
     for lesson in LESSONS.iter().filter(|lesson| args.name.as_ref().is_none_or(|name| name == lesson.name)) {
-        let failed = |error| CliError::new(Exit::No, format!("the script of {} does not play: {error}", lesson.name));
-        lessons.push(Played::new(lesson).map_err(failed)?);
+        match Played::new(lesson) {
+            Ok(played) => lessons.push(played),
+            Err(error) => {
+                print_error(&format!("the script of {} does not play: {error}", lesson.name));
+                return Ok(ExitCode::FAILURE);
+            }
+        }
     }
 
     let text = if args.page {
@@ -40,5 +46,9 @@ pub(super) fn execute(args: &LessonArgs) -> CliResult {
         lessons.iter().map(|played| played.story(args.whole)).collect()
     };
     print(text.as_bytes())?;
-    Ok(if lessons.iter().all(Played::is_shown) { Exit::Done } else { Exit::No })
+    Ok(if lessons.iter().all(Played::is_shown) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }

@@ -1,4 +1,4 @@
-//! Replies as a client reads them, in RESP2 and RESP3.
+//! Replies as a client reads them, in RESP2 and RESP3. Only the simulator, torture and tests are such clients.
 
 use std::fmt;
 
@@ -7,6 +7,7 @@ use std::fmt;
 pub enum Value {
     /// A status, an error, a number or a null, with its first character.
     Line(String),
+    /// A string, after this character.
     Bulk(char, Vec<u8>),
     /// Several replies, after this character.
     Many(char, Vec<Value>),
@@ -40,6 +41,7 @@ impl Value {
         Some((value, length))
     }
 
+    /// The number, if the reply is one.
     pub fn integer(&self) -> Option<i64> {
         match self {
             Value::Line(line) => line.strip_prefix(':')?.parse().ok(),

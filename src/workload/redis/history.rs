@@ -58,7 +58,7 @@ impl History {
     }
 
     /// Starts a conversation that sets a new key with a TTL: its [`Conversation::first_key`].
-    pub(crate) fn begin_expiring(&mut self, client: usize, ttl: Duration, rng: &mut Rng) -> Conversation {
+    pub fn begin_expiring(&mut self, client: usize, ttl: Duration, rng: &mut Rng) -> Conversation {
         self.current += 1;
         let script = script::set_expiring(ttl.as_millis() as u64);
         self.begin_script(client, self.current, script, Duration::ZERO, rng)

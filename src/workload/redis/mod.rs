@@ -35,10 +35,10 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use cache::Cache;
+pub use cache::Cache;
 pub use conversation::{Conversation, Outcome};
 pub use history::History;
-pub(crate) use reply::{ParseError, Reply};
+pub use reply::{ParseError, Reply};
 
 /// Maximum number of clients in one history. The search is exponential in their number.
 pub const CLIENTS_MAX: usize = 8;

@@ -1,27 +1,34 @@
 //! Replies in RESP2, and what RESP3 adds for the same commands. Its maps and pushes become arrays.
 
 use std::fmt;
-use synod_redis::testing::Value;
+use synod_redis::value::Value;
 
 /// Deepest nesting of arrays: the reply to an MGET within a transaction.
 const DEPTH_MAX: usize = 2;
 
 /// A reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub enum Reply {
+    /// A simple string, such as `OK`.
     Status(String),
+    /// The text of an error, which begins with its code.
     Error(String),
+    /// An integer.
     Number(i64),
+    /// A bulk string.
     Bulk(String),
     /// A null string or a null array.
     Null,
+    /// An array, a map or a push.
     Array(Vec<Reply>),
 }
 
 /// Why the input does not start with a reply.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ParseError {
+pub enum ParseError {
+    /// More bytes are needed.
     Incomplete,
+    /// No simulated command has such a reply.
     Invalid,
 }
 
@@ -31,7 +38,7 @@ impl Reply {
     }
 
     /// Parses the first reply, and returns it with the rest of the input.
-    pub(crate) fn parse(input: &str) -> Result<(Reply, &str), ParseError> {
+    pub fn parse(input: &str) -> Result<(Reply, &str), ParseError> {
         let (value, length) = Value::parse(input.as_bytes()).ok_or(ParseError::Incomplete)?;
         Ok((Reply::of(value, 0).ok_or(ParseError::Invalid)?, &input[length..]))
     }
@@ -55,7 +62,7 @@ impl Reply {
     }
 
     /// The first word of an error. An uncertain EXEC has its error in place of each command's reply.
-    pub(crate) fn code(&self) -> Option<&str> {
+    pub fn code(&self) -> Option<&str> {
         match self {
             Reply::Error(text) => text.split(' ').next(),
             Reply::Array(items) if !items.is_empty() && items.iter().all(Reply::is_uncertain) => Some("UNCERTAIN"),
@@ -64,7 +71,7 @@ impl Reply {
     }
 
     /// Whether this is an error that promises that the command has not run and never will.
-    pub(crate) fn is_not_done(&self) -> bool {
+    pub fn is_not_done(&self) -> bool {
         const CODES: [&str; 7] = ["LOADING", "TRYAGAIN", "NOTDONE", "MISCONF", "OOM", "NOPERM", "NOAUTH"];
         let is_at_limit = matches!(self, Reply::Error(text) if text.starts_with("ERR nothing was done"));
         is_at_limit || self.code().is_some_and(|code| CODES.contains(&code))

@@ -28,9 +28,9 @@ pub struct Conversation {
     /// Whether this is the last read of its round.
     pub(super) is_audit: bool,
     /// Whether a leader may have forgotten changes that were made while this conversation ran.
-    pub(crate) has_forgetful_leader: bool,
+    pub has_forgetful_leader: bool,
     /// Whether the client's own node may have forgotten such changes. That node runs the transactions that only read.
-    pub(crate) has_forgetful_node: bool,
+    pub has_forgetful_node: bool,
     /// The start of each key's name.
     prefix: String,
     pub(super) requests: Vec<Request>,
@@ -163,13 +163,13 @@ impl Conversation {
     }
 
     /// Whether the results of a transaction have arrived.
-    pub(crate) fn has_committed(&self) -> bool {
+    pub fn has_committed(&self) -> bool {
         let mut execs = self.requests.iter().filter(|request| request.command == Command::Exec);
         execs.any(|exec| matches!(exec.reply, Some((Reply::Array(_), _))))
     }
 
     /// Whether all bytes have been sent.
-    pub(crate) fn is_sent(&self) -> bool {
+    pub fn is_sent(&self) -> bool {
         self.chunks.is_empty()
     }
 
@@ -230,12 +230,12 @@ impl Conversation {
     }
 
     /// Whether its purpose is the last read of a round.
-    pub(crate) fn is_audit(&self) -> bool {
+    pub fn is_audit(&self) -> bool {
         self.is_audit
     }
 
     /// The name of the first key of its round.
-    pub(crate) fn first_key(&self) -> String {
+    pub fn first_key(&self) -> String {
         self.key_name(0)
     }
 

@@ -3,8 +3,9 @@
 //! The command fails if one seed fails, or if more seeds fall short than the search allows.
 
 use super::{SimArgs, run_seeds};
-use crate::cli::{CliResult, Exit};
 use clap::Arg;
+use std::io;
+use std::process::ExitCode;
 use std::sync::Mutex;
 use synod_command::console::counted;
 use synod_sim::report::Violation;
@@ -18,7 +19,7 @@ pub(super) fn refuse_other_flags(flag: Arg) -> Arg {
     flag.conflicts_with("search")
 }
 
-pub(super) fn execute(search: Search, args: &SimArgs) -> CliResult {
+pub(super) fn execute(search: Search, args: &SimArgs) -> io::Result<ExitCode> {
     let tally = Mutex::new(Tally::default());
     let runs = run_seeds(args, |runs, seed| {
         let outcome = search.attempt(seed);
@@ -34,7 +35,7 @@ pub(super) fn execute(search: Search, args: &SimArgs) -> CliResult {
         let seeds = counted(tally.seeds(), "seed");
         runs.print_line(format_args!("{} of {seeds} fell short, and at most {percent_max}% may", tally.short));
     }
-    Ok(if tally.passes(search) { Exit::Done } else { Exit::No })
+    Ok(if tally.passes(search) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// How many seeds of a search have passed, fallen short and failed.

@@ -8,7 +8,7 @@
 //! Not here: fault injection ([`super`]), and the checker ([`synod_workload::check`]).
 
 use super::redis::{RedisClients, RedisResults};
-use crate::cluster::LocalCluster;
+use crate::LocalCluster;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader};

@@ -22,14 +22,15 @@
 //!   `help`: the layout of `--help`. `mistakes`: hints for wrong lines, with the `habits` from other tools.
 //! * `observe`: what all nodes show at one moment. `quota`: how full they are. `diagnosis`: what has happened to them,
 //!   and the next step.
-//! * `sim`: simulated clusters under faults. `lesson`: what goes wrong if a rule of the protocol is broken.
-//!   `playground`: a simulated cluster in the browser.
+//! * `lab`: hands `sim`, `lesson` and `playground` over to the program `synod-lab`.
 //! * `shell`: a prompt for all commands. `pages`: completion scripts of shells, and manual pages.
 //! * `user` and `settings`: what the cluster keeps beside its data. `cluster_config`: how both change it.
 //!   `secret`: the secret of this program's user.
 //! * `table`: aligned columns. `shell_words`: the words of a suggested command. `temp_dir`: where large
 //!   temporary files go.
-//! * Elsewhere: [`synod_lab::cluster`] and `synod_workload` bring their own subcommands.
+//! * Elsewhere: [`synod_cluster`] and `synod_workload` bring their own subcommands.
+
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // they panic when nobody reads: see `console`
 
 mod archive;
 mod args;
@@ -61,14 +62,13 @@ mod inherit;
 mod init;
 mod inspect;
 mod job;
-mod lesson;
+mod lab;
 mod load;
 mod lock;
 mod members;
 mod mistakes;
 mod observe;
 mod pages;
-mod playground;
 mod quota;
 mod ready;
 mod reports;
@@ -82,7 +82,6 @@ mod settings;
 mod shell;
 mod shell_words;
 mod sick_nodes;
-mod sim;
 mod status;
 mod table;
 mod temp_dir;
@@ -162,9 +161,9 @@ fn run(cli: &Cli) -> CliResult {
         Command::Init(args) => init::execute(&cli.global, args),
         Command::Members(args) => members::execute(&cli.global, args),
         Command::Check(args) => check::execute(args, cli.global.output == Output::Json),
-        Command::Sim(args) => sim::execute(args),
-        Command::Lesson(args) => lesson::execute(args),
-        Command::Playground(args) => playground::execute(args),
+        Command::Sim(args) => lab::hand_over("sim", args),
+        Command::Lesson(args) => lab::hand_over("lesson", args),
+        Command::Playground(args) => lab::hand_over("playground", args),
         Command::Shell(args) => shell::execute(&cli.global, args),
         Command::Completions(args) => pages::print_completions(args),
         Command::Man(args) => pages::write_man(args),

@@ -1,11 +1,13 @@
 //! `synod playground`: serves the web UI over a simulated cluster, until Ctrl-C.
 
-use super::{CliError, CliResult};
+use super::EXIT_USAGE;
+use crate::playground::server::Server;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use std::io;
 use std::panic;
-use synod_command::console::print;
-use synod_lab::playground::server::Server;
+use std::process::ExitCode;
+use synod_command::console::{print, print_error};
 use synod_sim::lessons::LESSONS;
 
 /// Learn Paxos in the browser: deliver, drop or delay each message of a simulated cluster
@@ -23,10 +25,14 @@ pub(super) struct PlaygroundArgs {
 }
 
 /// Runs the command. It returns only if it cannot start.
-pub(super) fn execute(args: &PlaygroundArgs) -> CliResult {
-    let server = Server::bind(args.port).map_err(|error| {
-        CliError::usage(format!("cannot listen on 127.0.0.1:{}: {error}; choose another port with --port", args.port))
-    })?;
+pub(super) fn execute(args: &PlaygroundArgs) -> io::Result<ExitCode> {
+    let server = match Server::bind(args.port) {
+        Ok(server) => server,
+        Err(error) => {
+            print_error(&format!("cannot listen on 127.0.0.1:{}: {error}; choose another port with --port", args.port));
+            return Ok(ExitCode::from(EXIT_USAGE));
+        }
+    };
 
     // With a rule switched off, a node may fail an assertion. The page reports it.
     panic::set_hook(Box::new(|_| {}));

@@ -9,8 +9,8 @@
 
 use super::availability::{Availability, Component};
 use super::schedule::{Fault, FaultKind};
-use crate::cluster::LocalCluster;
-use crate::cluster::local::ClusterError;
+use crate::LocalCluster;
+use crate::local::ClusterError;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;

@@ -9,7 +9,7 @@ use synod_paxos::time::Time;
 
 /// The cache of one connection.
 #[derive(Debug, Default)]
-pub(crate) struct Cache {
+pub struct Cache {
     /// Received text that is not yet a whole reply.
     input: String,
     /// For each reply to [`Cache::GREETING`] so far, whether it was a success.
@@ -17,15 +17,15 @@ pub(crate) struct Cache {
     /// For each key, the replies since its last invalidation. A real client would use the first.
     entries: BTreeMap<String, Vec<Reply>>,
     /// Number of entries that invalidations have removed.
-    pub(crate) invalidated: u64,
+    pub invalidated: u64,
 }
 
 impl Cache {
     /// What the client sends before its first conversation.
-    pub(crate) const GREETING: &str = "HELLO 3\r\nCLIENT TRACKING ON\r\n";
+    pub const GREETING: &str = "HELLO 3\r\nCLIENT TRACKING ON\r\n";
 
     /// Takes bytes from the node, and passes the replies among them on to the conversation.
-    pub(crate) fn receive(
+    pub fn receive(
         &mut self,
         bytes: &[u8],
         mut conversation: Option<&mut Conversation>,
@@ -71,7 +71,7 @@ impl Cache {
     }
 
     /// Checks the entries against the current values, once nobody has written for a while.
-    pub(crate) fn check(&self, value_of: impl Fn(&str) -> Option<String>) -> Result<(), WrongReply> {
+    pub fn check(&self, value_of: impl Fn(&str) -> Option<String>) -> Result<(), WrongReply> {
         for (key, replies) in &self.entries {
             let current = value_of(key).map_or(Reply::Null, Reply::Bulk);
             if let Some(cached) = replies.iter().find(|cached| **cached != current) {

@@ -1,9 +1,9 @@
 //! The Redis clients of a torture run: one thread each, on the nodes' Redis ports.
 //!
-//! Not here: their commands and the check of their replies ([`synod_sim::redis`]).
+//! Not here: their commands and the check of their replies ([`synod_workload::redis`]).
 
 use super::load::now;
-use crate::cluster::LocalCluster;
+use crate::LocalCluster;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use synod_client::Security;
 use synod_client::probe::Stream;
 use synod_paxos::time::Time;
-use synod_sim::redis::{Conversation, History, Outcome, WrongReply};
+use synod_workload::redis::{Conversation, History, Outcome, WrongReply};
 
 const CLIENTS: usize = 3;
 /// Timeout of a dial and of each read. A running node answers a command within 1.5 seconds.

@@ -5,7 +5,6 @@
 
 mod search;
 
-use super::{CliResult, Exit};
 use clap::Args;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,6 +12,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::panic;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -29,6 +29,7 @@ use synod_sim::{self as sim, Fault, FaultSet, Report, Transcript, Violation};
 /// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(search::refuse_other_flags))]
+#[command(after_help = "Example:\n  synod sim --seed 7 --nodes 3 --storm 1s --service false")]
 pub(super) struct SimArgs {
     /// Instead of random faults, run this search: harm, sickness, full-disks, fields or flushes
     #[arg(long, value_name = "NAME", value_parser = Search::named)]
@@ -88,7 +89,7 @@ pub(super) struct SimArgs {
     #[arg(long)]
     pub(super) lockers: Option<u16>,
     /// Number of Redis clients [default: random]
-    #[arg(long, value_parser = clap::value_parser!(u16).range(..=sim::REDIS_CLIENTS_MAX as i64))]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(..=synod_workload::redis::CLIENTS_MAX as i64))]
     pub(super) redis_clients: Option<u16>,
     /// Number of clients of the HTTP API [default: random]
     #[arg(long, value_parser = clap::value_parser!(u16).range(..=16))]
@@ -151,7 +152,7 @@ struct Sum {
 }
 
 #[expect(clippy::disallowed_methods, reason = "measures the speed of the simulator; no run depends on it")]
-pub(super) fn execute(args: &SimArgs) -> CliResult {
+pub(super) fn execute(args: &SimArgs) -> io::Result<ExitCode> {
     if let Some(search) = args.search {
         return search::execute(search, args);
     }
@@ -162,7 +163,11 @@ pub(super) fn execute(args: &SimArgs) -> CliResult {
         let sum = runs.sum.lock().unwrap_or_else(PoisonError::into_inner);
         runs.print_line(format_args!("{}", sum.words(begun.elapsed(), args.threads())));
     }
-    Ok(if runs.has_failed.load(Ordering::Relaxed) { Exit::No } else { Exit::Done })
+    Ok(if runs.has_failed.load(Ordering::Relaxed) {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
 }
 
 /// Calls `run` for each seed that the flags choose, on several threads.
