@@ -20,13 +20,17 @@ const SUSTAINED: &str = "sustained-64";
 /// Twice the time for which a cluster keeps an idempotency key, so that a cap on such records would show.
 const SUSTAINED_SPAN: Duration = Duration::from_secs(160);
 /// A name, the Go program's load and goroutines, and the target as a multiple of etcd's rate.
-const LOADS: [(&str, [&str; 2], f64); 8] = [
+const LOADS: [(&str, [&str; 2], f64); 12] = [
     ("put-1", ["put", "1"], 1.0),
     ("put-4", ["put", "4"], 1.0),
     ("put-64", ["put", "64"], 2.5),
     ("get-64", ["get", "64"], 2.5),
+    ("put-large-4", ["put-large", "4"], 2.0),
+    ("get-large-4", ["get-large", "4"], 2.0),
+    ("list-1", ["list", "1"], 2.0),
     ("watch-1", ["watch", "1"], 1.3),
     ("watch-500", ["watch", "500"], 1.5),
+    ("watch-5000", ["watch", "5000"], 2.0),
     ("lock-8", ["lock", "8"], 2.5),
     (SUSTAINED, ["put", "64"], 2.5),
 ];

@@ -1,6 +1,6 @@
 // One load of `make bench TABLES=libraries`, through the Go library of Synod or etcd:
 //
-//	libraries synod|etcd URLS put|get|lock|watch GOROUTINES DURATION
+//	libraries synod|etcd URLS put|get|put-large|get-large|list|lock|watch GOROUTINES DURATION
 //
 // It prints the operations per second, and then their median, 99th percentile and longest latency in milliseconds.
 package main
@@ -25,6 +25,10 @@ const warmUp = time.Second
 
 var value = strings.Repeat("x", 256)
 
+const largeKeys = 16
+
+var largeValue = strings.Repeat("x", 100_000)
+
 func check(err error) {
 	if err != nil {
 		log.Fatal(err)
@@ -38,6 +42,10 @@ func must[T any](result T, err error) T {
 
 func key(number int) string {
 	return "bench/" + strconv.Itoa(number)
+}
+
+func largeKey(number int) string {
+	return "large/" + strconv.Itoa(number)
 }
 
 func fill(ctx context.Context, db store) {
@@ -74,6 +82,12 @@ func operationsOf(ctx context.Context, db store, load string, count int) []func(
 	if load == "watch" {
 		return []func(){watchedWrite(ctx, db, count)}
 	}
+	if load == "get-large" {
+		for number := range largeKeys {
+			db.put(ctx, largeKey(number), largeValue)
+		}
+	}
+
 	operations := make([]func(), count)
 	for index := range operations {
 		switch load {
@@ -81,6 +95,16 @@ func operationsOf(ctx context.Context, db store, load string, count int) []func(
 			operations[index] = func() { db.put(ctx, key(rand.IntN(keys)), value) }
 		case "get":
 			operations[index] = func() { db.get(ctx, key(rand.IntN(keys))) }
+		case "put-large":
+			operations[index] = func() { db.put(ctx, largeKey(rand.IntN(largeKeys)), largeValue) }
+		case "get-large":
+			operations[index] = func() { db.get(ctx, largeKey(rand.IntN(largeKeys))) }
+		case "list":
+			operations[index] = func() {
+				if count := db.list(ctx, "bench/"); count != keys {
+					log.Fatalf("the list has %d keys", count)
+				}
+			}
 		case "lock":
 			operations[index] = db.contender(ctx, "job")
 		default:
@@ -108,7 +132,7 @@ func repeat(operations []func(), until time.Time) []float64 {
 
 func main() {
 	if len(os.Args) != 6 {
-		log.Fatal("usage: libraries synod|etcd URLS put|get|lock|watch GOROUTINES DURATION")
+		log.Fatal("usage: libraries synod|etcd URLS put|get|put-large|get-large|list|lock|watch GOROUTINES DURATION")
 	}
 	ctx := context.Background()
 	db := open(os.Args[1], strings.Split(os.Args[2], ","))

@@ -12,6 +12,8 @@ import (
 type store interface {
 	put(ctx context.Context, key, value string) (revision int64)
 	get(ctx context.Context, key string)
+	// list reads the keys with a prefix and their values, and returns their number.
+	list(ctx context.Context, prefix string) int
 	// contender returns a function that takes the lock and releases it.
 	contender(ctx context.Context, lock string) func()
 	watch(ctx context.Context, key string, after int64, onEvent func())
@@ -25,6 +27,15 @@ func (s synodStore) put(ctx context.Context, key, value string) int64 {
 
 func (s synodStore) get(ctx context.Context, key string) {
 	must(s.client.Get(ctx, key))
+}
+
+func (s synodStore) list(ctx context.Context, prefix string) int {
+	count := 0
+	for _, err := range s.client.List(ctx, prefix) {
+		check(err)
+		count++
+	}
+	return count
 }
 
 func (s synodStore) contender(ctx context.Context, lock string) func() {
@@ -47,6 +58,10 @@ func (s etcdStore) put(ctx context.Context, key, value string) int64 {
 
 func (s etcdStore) get(ctx context.Context, key string) {
 	must(s.client.Get(ctx, key))
+}
+
+func (s etcdStore) list(ctx context.Context, prefix string) int {
+	return len(must(s.client.Get(ctx, prefix, etcd.WithPrefix())).Kvs)
 }
 
 func (s etcdStore) contender(ctx context.Context, lock string) func() {
