@@ -56,7 +56,7 @@ pub struct StatusView {
     pub keys: Option<u64>,
     /// The size of all keys and values. Only for users who may read all keys.
     pub data_bytes: Option<u64>,
-    /// Open sessions of protocol version 1. Needs the monitor right.
+    /// Open sessions. Only the data of an earlier release has any. Needs the monitor right.
     pub sessions: Option<u64>,
     /// The peers that the node can send to.
     pub peers_up: Vec<u16>,

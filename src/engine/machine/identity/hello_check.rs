@@ -67,7 +67,7 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         let own = identity.cluster_id();
         let words = format!(
             "the data directory of {} belongs to cluster {:016x}, that of {} to cluster {own:016x}: one of them was put into \
-             the wrong place",
+             the wrong place, or is left from a cluster that has been replaced",
             peer.node, hello.cluster_id, identity.info.node
         );
         return Err((ErrorCode::WrongCluster, words));
