@@ -98,6 +98,7 @@ install-files:
 	"$(BUILT)"/synod completions zsh >$(TO)/share/zsh/site-functions/_synod
 	"$(BUILT)"/synod completions fish >$(TO)/share/fish/vendor_completions.d/synod.fish
 	"$(BUILT)"/synod man --dir $(TO)/share/man/man1
+	install -m 644 dist/synod-lab.1 $(TO)/share/man/man1
 	for unit in synodd@.service synod-backup.service synod-backup.timer synod-archive.service; do \
 		sed 's|/usr/local/|$(PREFIX)/|' dist/systemd/$$unit >$(TO)/lib/systemd/system/$$unit || exit; done
 	install -m 644 dist/grafana-dashboard.json dist/synod-rules.yml dist/systemd/*-tls.conf dist/proxies/* $(TO)/share/synod

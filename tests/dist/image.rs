@@ -156,6 +156,7 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     added.sort_unstable();
     let expected = [
         "bin/synod",
+        "bin/synod-lab",
         "bin/synodd",
         "share/doc/synod/LICENSE",
         "share/doc/synod/THIRD-PARTY-NOTICES",
