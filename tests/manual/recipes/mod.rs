@@ -568,6 +568,9 @@ fn state_address_has_no_double_slash() {
     for urls in ["http://a:1", "http://a:1/", "http://a:1/,http://b:2/", " http://a:1// , http://b:2"] {
         let program = scene.start_with("tofu", &[("SYNOD_URLS", urls)]);
         assert_eq!(scene.wait_for_exit(program), Some(0), "{urls}");
-        assert_eq!(scene.output(program), "http://a:1/v1/keys/state/prod?raw\n", "{urls}");
+        let output = scene.output(program);
+        let (address, token) = output.trim_end().split_once("&token=").expect("the address has a token");
+        assert_eq!(address, "http://a:1/v1/keys/state/prod?raw&lock=state/prod", "{urls}");
+        assert!(token.parse::<u64>().is_ok(), "{output}");
     }
 }
