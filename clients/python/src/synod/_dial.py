@@ -1,6 +1,8 @@
 """Connects to a node, and upgrades the connection to a channel. All of this blocks, so both clients use a thread."""
 
 import contextlib
+import functools
+import operator
 import re
 import socket
 import ssl
@@ -57,9 +59,10 @@ class Link:
         self.log_time = 0
         self.leads = False
         self._until = until
+        self._close = functools.partial(socket.SocketType.close, connected)
 
-    def __del__(self) -> None:
-        self.socket.close()
+    # Python drops a KeyboardInterrupt that is raised in a finalizer, so this one runs no Python code.
+    __del__ = property(operator.attrgetter("_close"))
 
     def receive(self) -> bytes:
         """Only for the handshakes."""
