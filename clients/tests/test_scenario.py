@@ -99,9 +99,9 @@ class Counter(Role):
             runs = log.count(number)
             if runs > 1:
                 self.faults.add("ran twice")
-            elif outcome == "done" and runs == 0:
+            if outcome == "done" and runs == 0:
                 self.faults.add("was lost")
-            elif outcome == "unavailable" and runs == 1:
+            elif outcome == "unavailable" and runs > 0:
                 self.faults.add("ran although it was not done")
             elif outcome not in ("done", "unknown", "unavailable"):
                 self.faults.add(outcome)
