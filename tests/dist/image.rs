@@ -20,7 +20,7 @@ const CARGO: &str = r#"#!/bin/sh -e
 test "$*" = "build --release --locked --bins"
 test -f Cargo.lock -a -f bin/synodd.rs -a ! -e target -a ! -e .git
 install -d target/release
-ln /programs/synod /programs/synodd target/release
+ln /programs/synod /programs/synodd /programs/synod-lab target/release
 "#;
 
 /// The tag of the image that has the programs of the last release.
