@@ -131,21 +131,37 @@ fn missing_lab_program_is_named() {
 /// The packages that this Cargo command would compile, each with its features.
 fn compiled(arguments: &[&str]) -> String {
     let mut tree = Command::new(env!("CARGO"));
-    tree.args(["tree", "--offline", "--locked", "--edges=normal", "--format={p} {f}"]).args(arguments);
-    tree.current_dir(env!("CARGO_MANIFEST_DIR")).run().ok().stdout
+    tree.args(["tree", "--offline", "--locked", "--prefix=none", "--format={p} {f}"]).args(arguments);
+    tree.current_dir(env!("CARGO_MANIFEST_DIR")).run().ok().stdout.replace(" (*)", "")
+}
+
+fn compiled_by_run_cluster() -> String {
+    let commands = planned("run-cluster", &[]);
+    let build = commands.lines().find_map(|line| line.split_once("--profile suite ")).expect("a Cargo command").1;
+    compiled(&Vec::from_iter(build.split(' ').filter(|word| *word != "--bins").chain(["--edges=normal"])))
 }
 
 #[test]
 fn run_cluster_compiles_no_simulator() {
-    let commands = planned("run-cluster", &[]);
-    let build = commands.lines().find_map(|line| line.split_once("--profile suite ")).expect("a Cargo command").1;
-    let packages = compiled(&Vec::from_iter(build.split(' ').filter(|word| *word != "--bins")));
+    let packages = compiled_by_run_cluster();
     assert!(packages.contains("synod-node") && !packages.contains("synod-sim"), "{packages}");
+}
+
+/// Cargo compiles a package again if the tests turn on another of its features.
+#[test]
+fn the_cluster_and_the_tests_share_their_features() {
+    let tested = compiled(&["--workspace", "--exclude=synod-external-tests", "--edges=normal,dev"]);
+    let built = compiled_by_run_cluster();
+    let packages = Vec::from_iter(built.lines().filter(|line| line.starts_with("synod-")));
+    assert!(!packages.is_empty(), "{built}");
+    for package in packages {
+        assert!(tested.lines().any(|line| line == package), "the tests need other features than {package}");
+    }
 }
 
 #[test]
 fn release_build_has_no_test_support() {
-    let packages = compiled(&[]);
+    let packages = compiled(&["--edges=normal"]);
     let has_support = |line: &&str| line.split([' ', ',']).any(|word| word == "testing");
     assert!(packages.contains("synod-sim"), "{packages}");
     assert_eq!(packages.lines().find(has_support), None);
