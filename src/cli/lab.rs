@@ -22,7 +22,7 @@ pub(super) struct LabArgs {
 
 /// Replaces this process. It returns only if `synod-lab` cannot be run.
 pub(super) fn hand_over(command: &str, args: &LabArgs) -> CliResult {
-    // The program beside this one has the same version, which one on the PATH may not have.
+    // An installation puts both programs into one directory. One on the PATH may belong to another installation.
     let beside = std::env::current_exe()?.with_file_name(PROGRAM);
     let program = if beside.exists() { beside } else { PathBuf::from(PROGRAM) };
 

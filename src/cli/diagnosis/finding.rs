@@ -5,7 +5,7 @@ use super::Diagnosis;
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
-    /// All is well.
+    /// The check has found no problem.
     Fine,
     /// A change may help.
     Hint,
