@@ -1,5 +1,6 @@
 """Python's blocking client: threads, forks, signals, arguments, and the bytes of its channels."""
 
+import gc
 import itertools
 import signal
 import socket
@@ -13,6 +14,7 @@ import pytest
 import synod
 from harness import PATIENCE, ROOT, Link, in_background, run, wait_for
 from scripted import ANSWER, FROZEN, LOST, accepted, done, entry, event, frame, refusal, response, scripted
+from synod._threads import ThreadChannel
 
 LEASE = response({"id": "1", "hold": "lease"}, 201)
 
@@ -118,6 +120,31 @@ def test_interrupts_harm_no_other_thread(cluster):
         assert sums == list(range(1, 101)) and {error.code for error in retries} <= {"network"}
     """
     run_program(cluster, program)
+
+
+def test_interrupt_while_the_answer_of_another_thread_is_delivered(monkeypatch):
+    class InterruptedHead:
+        def unpack_from(self, *_):
+            monkeypatch.undo()
+            raise KeyboardInterrupt
+
+    def answer(call):
+        if call.subject == b"unanswered":
+            # The main thread reads for both, and is interrupted with the other's answer in its hands.
+            wait_for("the main thread reads", lambda: any(channel._reader for channel in channels()))
+            monkeypatch.setattr("synod._channel.ANSWER_HEAD", InterruptedHead())
+            in_background(lambda: results.append(client.get("other").value))
+            return None
+        return entry("found")
+
+    def channels():
+        return [it for it in gc.get_objects() if type(it) is ThreadChannel and not it.failure]
+
+    results = []
+    with scripted(answer) as (url, _), synod.Client(url, timeout=15, attempt_timeout=15) as client:
+        with pytest.raises(KeyboardInterrupt):
+            client.get("unanswered")
+        wait_for("the other thread has its answer", lambda: results == ["found"])
 
 
 def test_signal_handler_calls_the_client_of_its_thread():
