@@ -53,6 +53,18 @@ impl Site {
         self.cluster.synod(line.split(' ')).current_dir(&self.folder).env("PATH", "").run()
     }
 
+    /// Runs `line` while a sync waits for its confirmation.
+    fn answer_after(&self, flags: &str, line: &str, answer: &str) -> Ran {
+        let mut terminal = at_terminal(&format!("synod sync . app/ {flags}"));
+        terminal.envs(self.cluster.variables());
+        let mut child = terminal.current_dir(&self.folder).stdin(Stdio::piped()).start();
+        read_to("[y/N]", child.stdout.as_mut().unwrap());
+        self.run(line).ok();
+        let mut keyboard = child.stdin.take().unwrap();
+        writeln!(keyboard, "{answer}").unwrap();
+        Ran::end_of(child)
+    }
+
     fn keys(&self) -> String {
         self.run("list").stdout.trim_end().replace('\n', " ")
     }
@@ -94,16 +106,7 @@ fn bytes_are_unchanged() {
 #[test]
 fn change_after_the_plan_stops_all_writes() {
     let site = Site::with_files(&["a", "b"]);
-    let answer_after = |line: &str, answer: &str| {
-        let mut terminal = at_terminal("synod sync . app/ --delete");
-        terminal.envs(site.cluster.variables());
-        let mut child = terminal.current_dir(&site.folder).stdin(Stdio::piped()).start();
-        read_to("[y/N]", child.stdout.as_mut().unwrap());
-        site.run(line).ok();
-        let mut keyboard = child.stdin.take().unwrap();
-        writeln!(keyboard, "{answer}").unwrap();
-        Ran::end_of(child)
-    };
+    let answer_after = |line: &str, answer: &str| site.answer_after("--delete", line, answer);
     answer_after("put app/extra 1", "n").shows(1, "did not confirm");
     for line in ["put app/a added", "put app/a changed", "put app/extra 2"] {
         answer_after(line, "y").shows(1, "has changed meanwhile");
@@ -120,6 +123,23 @@ fn change_after_the_plan_stops_all_writes() {
     assert_eq!(site.keys(), "app/a app/b app/late");
     answer_after("put app/timed 1 --ttl 1h", "y").ok();
     assert_eq!(site.keys(), "app/a app/b app/timed");
+}
+
+#[test]
+fn change_beyond_the_conditions_is_reported() {
+    let site = Site::with_files(&[]);
+    for number in 0..1_100 {
+        site.write(&format!("{number:04}"), "file");
+    }
+    site.run("sync . app/ --split").ok();
+
+    for (round, line) in ["put app/1099 other", "del app/1098", "put app/1023 other"].into_iter().enumerate() {
+        site.write("0000", round.to_string());
+        site.answer_after("", line, "y").shows(1, "another writer has changed one meanwhile");
+        site.run("sync . app/").shows(0, "in revision");
+    }
+    site.write("0000", "last");
+    site.answer_after("", "put app/without-a-file 1", "y").ok();
 }
 
 #[test]

@@ -14,13 +14,13 @@ mod writes;
 use super::show::{confirm, line, show_error};
 use super::undo::{self, Affected, Trail};
 use crate::{CliError, CliResult, Exit, Global, Output};
+use bytes::Bytes;
 use clap::Args;
 use folder::{EmptyFolder, Folder};
 use plan::{Step, Verdict};
 use serde_json::json;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
-use std::ops;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use synod_client::blocking::Client;
@@ -111,20 +111,15 @@ pub(crate) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
 
     let mut written = Written { keys: 0, trail: Trail::new(global, prefix) };
     written.trail.begin_after(stored.revision)?;
-    let stop = writes::write(&mut client, &writes, &equal_keys(&stored.entries, &steps), &mut written);
+    let equal = equal_keys(&stored.entries, &steps);
+    let stop = writes::write(&mut client, &writes, &equal, &mut written);
     let Written { keys, mut trail } = written;
     let code = match stop {
-        Ok(None) if args.delete => {
-            let during = stored.revision + 1..trail.revisions().last().copied().unwrap_or(0);
-            summarize(
-                global,
-                args,
-                &steps,
-                check_for_added_keys(&mut client, prefix, during, &steps),
-                trail.revisions(),
-            )
+        Ok(None) => {
+            let unguarded = writes::unguarded(&writes, &equal, trail.revisions().len());
+            let outcome = compare_again(&mut client, args, stored.revision, trail.revisions(), &steps, &unguarded);
+            summarize(global, args, &steps, outcome, trail.revisions())
         }
-        Ok(None) => summarize(global, args, &steps, Outcome::Written, trail.revisions()),
         Ok(Some(Stop::Changed)) => {
             let why = "one of the keys has changed meanwhile; repeat the command to compare again";
             summarize(global, args, &steps, Outcome::Differs(why), trail.revisions())
@@ -152,20 +147,40 @@ fn equal_keys(entries: &[Entry], steps: &[Step]) -> Vec<Condition> {
     equal.map(|entry| Condition::version(entry.key.clone(), entry.value.version)).collect()
 }
 
-/// No condition can cover the keys that do not exist yet. So this looks for one that another writer has created `during` the
-/// revisions between the plan and its last write, and that `--delete` would have deleted.
-fn check_for_added_keys(client: &mut Client, prefix: &[u8], during: ops::Range<u64>, steps: &[Step]) -> Outcome {
-    if during.is_empty() {
+/// Looks for what another writer has done between the plan's revision and the last of the sync's `own`, and that no condition
+/// has covered: a change to an `unguarded` key, or a new key that `--delete` would have deleted.
+fn compare_again(
+    client: &mut Client,
+    args: &SyncArgs,
+    planned_at: u64,
+    own: &[u64],
+    steps: &[Step],
+    unguarded: &[&Bytes],
+) -> Outcome {
+    let during = planned_at + 1..own.last().copied().unwrap_or(0);
+    if during.is_empty() || (unguarded.is_empty() && !args.delete) {
         return Outcome::Written;
     }
+    let prefix = args.prefix.as_bytes();
     let Ok(mut entries) = client.scan(Range::of_prefix(prefix.to_vec()).with_details()).map(|stored| stored.entries)
     else {
         return Outcome::Differs("the keys are written, but could not be compared again; repeat the command");
     };
 
+    let is_foreign = |version: u64| during.contains(&version) && own.binary_search(&version).is_err();
+    let has_changed = |key: &&Bytes| {
+        let found = entries.binary_search_by(|entry| entry.key.cmp(key));
+        found.ok().is_none_or(|index| is_foreign(entries[index].value.version))
+    };
+    if unguarded.iter().any(has_changed) {
+        return Outcome::Differs(
+            "the keys are written, but another writer has changed one meanwhile; repeat the command",
+        );
+    }
+
     let is_planned = |entry: &Entry| steps.binary_search_by(|step| step.key.cmp(&entry.key)).is_ok();
     entries.retain(|entry| during.contains(&entry.value.created) && !is_planned(entry));
-    if plan::steps(Folder::default(), &entries, prefix, true).iter().any(Step::is_write) {
+    if plan::steps(Folder::default(), &entries, prefix, args.delete).iter().any(Step::is_write) {
         return Outcome::Differs(
             "the keys are written, but another writer has added one meanwhile; repeat the command to delete it",
         );

@@ -68,6 +68,13 @@ pub(super) fn check_size(writes: &[&Step]) -> CliResult<()> {
     )))
 }
 
+/// The keys of files that another writer can change without failing the last of the `revisions` that [`write()`] has taken.
+pub(super) fn unguarded<'a>(writes: &[&'a Step], equal: &'a [Condition], revisions: usize) -> Vec<&'a Bytes> {
+    let guarded = if check_size(writes).is_ok() { ACTIONS_MAX - writes.len() } else { 0 };
+    let puts = writes.iter().filter(|step| revisions > 1 && step.verdict != Verdict::Delete);
+    equal.iter().skip(guarded).map(|condition| &condition.key).chain(puts.map(|step| &step.key)).collect()
+}
+
 /// Writes all steps. Returns the reason if it has stopped before the last one. `equal`: conditions on the keys that need no
 /// write, which a change of one revision also requires.
 pub(super) fn write(
