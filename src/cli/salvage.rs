@@ -75,7 +75,7 @@ The directories are only read, and no cluster is contacted. No acknowledged writ
   synod salvage saved.snap --data-dir /data/2
   synod restore saved.snap --data-dir /data/new    # on each new node; start it with --join
   synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001
-Keep the old nodes off. See docs/troubleshooting.md, \"A lost majority\". For --at and --archive, see docs/archive.md.";
+Keep the old nodes off. See docs/site-loss.md. For --at and --archive, see docs/archive.md.";
 
 pub(super) fn execute(global: &Global, args: &SalvageArgs) -> CliResult {
     args.data_dirs.iter().try_for_each(|directory| check_directory(directory))?;

@@ -386,9 +386,8 @@ impl Copies {
         let directories = if from.len() == 1 { "directory" } else { "directories" };
         format!(
             "run `synod salvage` on the {directories} of {}. Then stop all old nodes, keep their directories, and restore the \
-             result as a new cluster, or your last backup if that is newer {}",
-            and(&from),
-            see("A lost majority")
+             result as a new cluster, or your last backup if that is newer (docs/site-loss.md)",
+            and(&from)
         )
     }
 }
