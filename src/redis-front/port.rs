@@ -91,7 +91,8 @@ impl RedisFront {
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (gateway.redis_connections(), config.max_connections);
         // The current usage, and its peak.
-        facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
+        let usage = state.usage();
+        facts.memory_bytes = (usage, usage.max(facts.memory_bytes.1));
         self.shared.key_counts = *state.key_counts();
         self.shared.evicted_keys = machine.evictor().evicted_keys();
         facts.expired_keys = machine.applier().expired_keys(machine.state());

@@ -344,10 +344,9 @@ impl Server {
     }
 
     /// Records how long the loop was busy since the last poll, not counting the time that it waited for syncs.
-    fn measure_turn(&mut self) {
+    fn measure_turn(&mut self, ended: Time) {
         if let Some(since) = self.awake_since {
-            let took = self.time().since(since);
-            self.gateway.monitor().metrics.turn_times.record(took);
+            self.gateway.monitor().metrics.turn_times.record(ended.since(since));
         }
     }
 
@@ -396,8 +395,9 @@ impl Server {
 
     /// Waits for the sockets, and reads the peers that are ready. All other connections move to `ready_clients`.
     fn poll_and_read_peers(&mut self, machine: &Machine, wait: Option<Duration>) -> io::Result<()> {
-        self.measure_turn();
-        let began = self.poll_all(wait, machine.clients().await_few_reads_only())?;
+        let ended = self.time();
+        self.measure_turn(ended);
+        let began = self.poll_all(ended, wait, machine.clients().await_few_reads_only())?;
         let now = self.clock;
         self.awake_since = Some(now);
 
@@ -439,8 +439,7 @@ impl Server {
 
     /// Polls until a batch of events is not full, so that the turn knows all input that arrived before it
     /// (`deadlines-after-inputs`). Returns the time before which all input is known.
-    fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<Time> {
-        let mut began = self.time();
+    fn poll_all(&mut self, mut began: Time, wait: Option<Duration>, stays_awake: bool) -> io::Result<Time> {
         let mut wait = self.wait(wait);
 
         // Sockets are reported in the order in which they became ready, so this many polls report every old event. On

@@ -257,9 +257,9 @@ impl Replica {
 
     /// The voters and the learners, without this node.
     fn other_members(&self) -> Vec<NodeId> {
-        let learners = self.config.membership.learners().iter().copied();
-        let learners = learners.filter(|node| *node != self.config.node);
-        self.others().chain(learners).collect()
+        let membership = &self.config.membership;
+        let members = membership.voters().iter().chain(membership.learners());
+        members.copied().filter(|node| *node != self.config.node).collect()
     }
 
     /// Drops the votes that the learner has as chosen, without waiting for peers to learn them. This keeps promises

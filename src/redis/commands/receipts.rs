@@ -31,6 +31,7 @@ pub const KEY: Bytes = Bytes::from_static(b"__popped__");
 pub(crate) static REQUEUE: Spec = spec("synod.requeue", 2, WRITE, NO_KEY, requeue, "");
 
 /// Whether a name within a database is that of the hash.
+#[inline]
 pub fn is_key(name: &[u8]) -> bool {
     name == KEY
 }

@@ -54,7 +54,7 @@ impl Overheads {
     }
 
     /// The share of a key in the usage. A copy of a collection counts in full, since it may come to share nothing.
-    #[inline]
+    #[inline(always)]
     pub fn key_usage(self, key: &[u8], value: Value<'_>, has_ttl: bool) -> u64 {
         let of_ttl = if has_ttl { self.ttl } else { 0 };
         let of_key = match value {

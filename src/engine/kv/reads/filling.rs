@@ -205,6 +205,7 @@ impl Filling {
         stored.to_versioned()
     }
 
+    #[inline(always)]
     pub(super) fn push_entry(&mut self, entry: Entry) {
         self.bytes += ENTRY_HEAD_BYTES + entry.key.len() + entry.value.value.len();
         self.page.entries.push(entry);

@@ -80,6 +80,7 @@ impl State {
     }
 
     /// When a key of this state expires, by itself or with its lease; `None`: never.
+    #[inline]
     pub fn deadline(&self, stored: &Stored) -> Option<LogTime> {
         self.store.deadline(stored)
     }

@@ -99,6 +99,7 @@ impl Flushes {
         self.first_covering(stored)
     }
 
+    #[inline(never)]
     fn first_covering(&self, stored: &Stored) -> Option<Cutoff> {
         self.leftovers.iter().find(|leftover| leftover.covers(stored)).map(|leftover| leftover.cutoff)
     }

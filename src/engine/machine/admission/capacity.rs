@@ -271,20 +271,21 @@ impl Limits<'_> {
         let usage = self.state.usage();
         let scaled =
             |bytes: u64| (bytes * self.capacity.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
-        let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
-        let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
+        let by_quota = || {
+            let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
+            UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false }
+        };
 
-        let is_connected = self.identity.links.connected().contains(&node);
-        let Some(free) = self.reports.free_memory(node, usage) else { return by_quota };
+        let Some(free) = self.reports.free_memory(node, usage) else { return by_quota() };
         let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
 
         // A disconnected member gets the larger of the two amounts. Otherwise a low report from just before it died
         // would block large writes until it returned, although it will probably restart with a compact heap.
-        if is_connected || node == self.capacity.node {
+        if node == self.capacity.node || self.identity.links.connected().contains(&node) {
             measured
         } else {
-            measured.max(by_quota)
+            measured.max(by_quota())
         }
     }
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use std::collections::BTreeSet;
 
-#[expect(clippy::disallowed_types, reason = "keys are looked up, and never listed")]
+#[expect(clippy::disallowed_types, reason = "nothing depends on the order of the keys")]
 type Lists<'a> = std::collections::HashMap<Bytes, Vec<Source<'a>>, FixedState>;
 
 /// The changes of some consecutive revisions, by the prefixes of watches.
@@ -29,7 +29,7 @@ impl<'a> Window<'a> {
     pub(super) fn read(after: u64, ranges: &[&Range], changes_max: usize, state: &'a State) -> Option<Window<'a>> {
         let changes = listing::changes_after(after, ranges.first()?, state)?;
         let mut lists = Lists::from_iter(ranges.iter().map(|range| (common_prefix(range), Vec::new())));
-        let lengths = BTreeSet::from_iter(ranges.iter().map(|range| common_prefix(range).len()));
+        let lengths = Vec::from_iter(BTreeSet::from_iter(lists.keys().map(Bytes::len)));
 
         let mut until = after;
         let mut work = 0;

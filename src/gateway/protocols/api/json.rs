@@ -29,6 +29,7 @@ impl Object<'_> {
         out.push(b'}');
     }
 
+    #[inline(always)]
     pub(super) fn value(&mut self, name: &'static str, value: &(impl Serialize + ?Sized)) {
         self.name(name);
         serde_json::to_writer(&mut *self.out, value).expect("memory takes all bytes, and keys are strings");
@@ -40,11 +41,25 @@ impl Object<'_> {
         }
     }
 
+    #[inline(always)]
     pub(super) fn bytes(&mut self, name: &'static str, bytes: &[u8]) {
         if is_plain(bytes) {
-            self.name(name);
-            self.quoted(bytes);
-        } else if let Ok(text) = std::str::from_utf8(bytes) {
+            self.plain(name, bytes);
+        } else {
+            self.encoded(name, bytes);
+        }
+    }
+
+    /// A string that the caller knows to be ASCII that needs no escaping.
+    #[inline(always)]
+    pub(super) fn plain(&mut self, name: &'static str, text: &[u8]) {
+        debug_assert!(is_plain(text));
+        self.name(name);
+        self.quoted(text);
+    }
+
+    fn encoded(&mut self, name: &'static str, bytes: &[u8]) {
+        if let Ok(text) = std::str::from_utf8(bytes) {
             self.value(name, text);
         } else {
             self.name(&[name, "_base64"].concat());
@@ -75,7 +90,8 @@ impl Object<'_> {
         Object::write(self.out, fill);
     }
 
-    #[inline]
+    /// Inlining turns the copy of a constant name into a few stores.
+    #[inline(always)]
     fn name(&mut self, name: &str) {
         if !std::mem::take(&mut self.is_empty) {
             self.out.push(b',');

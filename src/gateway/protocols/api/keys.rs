@@ -43,7 +43,7 @@ impl Item {
     pub(super) fn write(&self, object: &mut Object<'_>, has_value: bool) {
         let Entry { key, value, ttl_ms } = &self.entry;
         object.bytes("key", key);
-        object.value("type", self.collection.unwrap_or("string"));
+        object.plain("type", self.collection.unwrap_or("string").as_bytes());
         if has_value && self.collection.is_none() {
             object.bytes("value", &value.value);
         }
@@ -60,7 +60,7 @@ impl Item {
 /// Writes `time` and `user`, as far as they are known.
 pub(super) fn write_provenance(object: &mut Object<'_>, details: &Details) {
     let Some(provenance) = &details.provenance else { return };
-    object.bytes("time", provenance.time().as_bytes());
+    object.plain("time", provenance.time().as_bytes());
     if let Some(user) = &provenance.user {
         object.value("user", user);
     }
