@@ -94,7 +94,7 @@ func (c *Client) withdraw(id string, ttl time.Duration) {
 
 func (c *Client) newLock(name, id string, ttl time.Duration, held reply, renewed instant) *Lock {
 	l := c.keep(id, held.Hold, ttl, renewed)
-	l.Fence = IfVersion(held.Key+string(held.KeyBytes), held.Token)
+	l.Fence = Cond{object{}.with("hold", held.Hold)}
 	guard := time.AfterFunc(guardDelay, l.guard)
 	l.verdict = sync.OnceValue(func() error {
 		guard.Stop()

@@ -65,14 +65,12 @@ type reply struct {
 	Next      string `json:"next"`
 	NextBytes []byte `json:"next_base64"`
 
-	ID       string `json:"id"`
-	IDBytes  []byte `json:"id_base64"`
-	Key      string `json:"key"`
-	KeyBytes []byte `json:"key_base64"`
-	Hold     string `json:"hold"`
-	Token    int64  `json:"token"`
-	Seat     int    `json:"seat"`
-	Lost     []int  `json:"lost"`
+	ID      string `json:"id"`
+	IDBytes []byte `json:"id_base64"`
+	Hold    string `json:"hold"`
+	Token   int64  `json:"token"`
+	Seat    int    `json:"seat"`
+	Lost    []int  `json:"lost"`
 }
 
 type actionReply struct {

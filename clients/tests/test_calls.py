@@ -230,6 +230,14 @@ def test_lock_with_several_holders(start, cluster, key):
     assert first("try_lock", key, "", 3000) > 0
 
 
+def test_breaking_the_whole_lock_fences_its_seats(start, cluster, key):
+    holder = start()
+    holder("seat", key, "2", 60_000)
+    assert holder("fenced", key) is True
+    cluster.write({"op": "delete", "key": f"lock/{key}"})
+    assert holder("fenced", key) is False
+
+
 def test_lock_holder(start, cluster, key):
     call = start()
     assert call("holder", key) is None

@@ -77,6 +77,19 @@ pub(super) fn seats(api: &mut Api<'_>) {
     assert_eq!(api.send(&format!("DELETE {first_path}"), &[], "").ok()["held"], false);
     assert_eq!(api.send(&format!("DELETE {second_path}"), &["Idempotency-Key: seat"], "").ok()["held"], true);
     assert_eq!(api.get("/v1/keys?prefix=lock&count_only").ok()["count"], 0);
+
+    // Breaking the whole lock leaves the seat's key, and lets a plain holder in.
+    let lease = grant(api, 600_000);
+    let held = api.post(JOB, &[], &json!({ "lease": lease, "holders": 2 })).ok();
+    let fenced = json!({ "if": [{ "hold": held["hold"] }], "then": [{ "op": "get", "key": "state" }] });
+    assert_eq!(api.post("/v1/txn", &[], &fenced).ok()["held"], true);
+    api.send("DELETE /v1/keys/lock/job", &[], "").ok();
+    assert_eq!(api.get("/v1/keys/lock/job,seat=1").ok()["version"], held["token"]);
+    assert_eq!(api.post("/v1/txn", &[], &fenced).ok()["held"], false);
+    let by_token = format!("/v1/keys/state?lock=job,seat=1&token={}", held["token"]);
+    assert_eq!(api.put(&by_token, "late").error(), "400 bad_request");
+    assert_eq!(api.post("/v1/txn", &[], &json!({ "if": [{ "hold": "AAAA" }] })).error(), "400 bad_request");
+    revoke(api, &lease);
 }
 
 pub(super) fn fenced_writes(api: &mut Api<'_>) {

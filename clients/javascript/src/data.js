@@ -9,7 +9,7 @@ import { isUint8Array } from 'node:util/types';
  * Version 0 means that the key is absent. For `number`, an absent key counts as 0.
  * @typedef {{ key: Bytes, exists: boolean } | { key: Bytes, value: Bytes } | { key: Bytes, version: number }
  *   | { key: Bytes, number: Partial<Record<'lt' | 'le' | 'eq' | 'ne' | 'ge' | 'gt', number>> }
- *   | { lease: string }} Condition
+ *   | { lease: string } | { hold: string }} Condition
  */
 
 /**

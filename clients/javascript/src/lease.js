@@ -61,7 +61,7 @@ export class Lease {
     this.#held = { hold, ttlMs, renewed: sent, extend, lose: (why) => this.#lose(why) };
     this.#extend(sent);
     renewals.add(this.#held);
-    if ('version' in fence) setTimeout(() => this.#guard(), GUARD_DELAY_MS).unref();
+    if ('hold' in fence) setTimeout(() => this.#guard(), GUARD_DELAY_MS).unref();
   }
 
   /** Whether `signal` has not aborted. It reads the clock, so it is right even after the event loop was blocked. */
@@ -136,7 +136,7 @@ export class Lock extends Lease {
    * @param {Json} answer
    */
   constructor(renewals, granted, answer) {
-    super(renewals, granted, { key: textOf(answer, 'key'), version: answer.token });
+    super(renewals, granted, { hold: answer.hold });
     /**
      * The fencing token, which is larger than that of every earlier holder of the lock, or of the seat.
      * @type {number}

@@ -121,8 +121,14 @@ impl Lock {
     }
 
     /// The condition that this holder has the lock. A transaction with it takes effect only then, however late it runs.
+    /// For a lock with several holders, use [`Self::conditions`].
     pub fn condition(&self) -> Condition {
         self.hold.condition()
+    }
+
+    /// As [`Self::condition`], for any lock. With several holders, they also fail once someone has broken the whole lock.
+    pub fn conditions(&self) -> Vec<Condition> {
+        self.hold.conditions()
     }
 
     /// How long the lock is certain to be held without another renewal. Zero: another may have it.

@@ -83,9 +83,14 @@ impl Hold {
         self.token
     }
 
-    /// The condition that this holder still has the lock, for a transaction.
+    /// The condition that this holder still has its key, which is the whole lock if that admits one holder.
     pub fn condition(&self) -> Condition {
         Condition::value(self.key().clone(), self.value.clone())
+    }
+
+    /// The conditions that this holder still has the lock. A seat keeps its key when someone deletes the gate.
+    pub fn conditions(&self) -> Vec<Condition> {
+        [self.condition()].into_iter().chain(self.seats.iter().map(|seats| seats.is_admitted())).collect()
     }
 
     /// The renewals alone, for a caller that keeps locks and leases alive with the same code.

@@ -33,9 +33,9 @@ use synod_proto::kv::lock::KEPT_SUFFIX;
 
 #[doc(hidden)]
 pub use queue::Shortlist;
-#[doc(hidden)]
-pub use seats::Seats;
 pub use seats::{HOLDERS_MAX, holders_in, seat_key, seat_range};
+#[doc(hidden)]
+pub use seats::{Seats, is_seat};
 pub use synod_proto::kv::lock::{PREFIX, QUEUE_PREFIX};
 
 /// The usual time to live.

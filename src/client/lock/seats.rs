@@ -59,6 +59,12 @@ pub fn seat_range(name: impl AsRef<[u8]>) -> Range {
     Range::of_prefix([&key_of(name), SEAT_LABEL.as_bytes()].concat())
 }
 
+/// Whether this name or key is that of a seat.
+pub fn is_seat(name: &[u8]) -> bool {
+    let digits = name.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+    digits > 0 && name[..name.len() - digits].ends_with(SEAT_LABEL.as_bytes())
+}
+
 /// The number of holders that a lock admits, from the value of its key. `None`: it is held as a plain lock.
 pub fn holders_in(value: &[u8]) -> Option<u32> {
     str::from_utf8(value).ok()?.strip_prefix(HOLDERS_LABEL)?.parse().ok()

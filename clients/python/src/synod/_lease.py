@@ -130,7 +130,7 @@ class BaseLock(BaseLease):
         self.token: int = hold.grant["token"]
         self.seat: int = hold.grant.get("seat", 1)
         """From 1 to `holders`. No other holder has the same one."""
-        self.fence = If.version(text_of(hold.grant, "key"), self.token)
+        self.fence = If({"hold": hold.grant["hold"]})
 
 
 async def clean_up(transport: Transport, request: Request, ttl: float) -> Reply | None:

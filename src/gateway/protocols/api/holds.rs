@@ -29,6 +29,7 @@ const RENEWALS_MAX: usize = 500;
 const BATCH_MAX: usize = ACTIONS_MAX / 4;
 /// The bytes of an encoded hold before its lease.
 const HEAD_BYTES: usize = 14;
+pub(super) const NOT_A_HOLD: &str = "this is not the hold from the response to a lock request";
 
 /// A lease, and the lock that it has got.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,11 +109,10 @@ impl Hold {
     }
 
     pub(super) fn parse(text: &[u8]) -> Result<Hold, ApiError> {
-        Hold::decode(text)
-            .ok_or_else(|| ApiError::bad_request("this is not the hold from the response to a lock request"))
+        Hold::decode(text).ok_or_else(|| ApiError::bad_request(NOT_A_HOLD))
     }
 
-    fn decode(text: &[u8]) -> Option<Hold> {
+    pub(super) fn decode(text: &[u8]) -> Option<Hold> {
         let mut bytes = Bytes::from(URL_SAFE_NO_PAD.decode(text).ok()?);
         if !(HEAD_BYTES + 1..=HEAD_BYTES + KEY_BYTES_MAX).contains(&bytes.len()) {
             return None;
@@ -134,7 +134,8 @@ impl Hold {
         is_valid.then_some(Hold { lease: bytes, lock: Some(HeldLock { key, holders, seat, token }) })
     }
 
-    fn conditions(&self) -> Vec<Condition> {
+    /// The conditions under which the client still has the lock, or the plain lease.
+    pub(super) fn conditions(&self) -> Vec<Condition> {
         match &self.lock {
             Some(lock) => lock.conditions().collect(),
             None => vec![Condition { key: self.lease.clone(), test: Test::Lease }],

@@ -304,6 +304,10 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
 fn fence_of(arguments: &Arguments<'_>) -> Result<Option<Condition>, ApiError> {
     match (arguments.bytes("lock"), arguments.number("token")?) {
         (None, None) => Ok(None),
+        // A seat keeps its token when the whole lock is broken.
+        (Some(name), _) if lock::is_seat(&name) => {
+            Err(ApiError::bad_request("to fence a write by a seat, use a transaction with the condition hold"))
+        }
         (Some(name), Some(token)) if !name.is_empty() && (1..=1 << 62).contains(&token) => {
             Ok(Some(Condition { key: lock::key_of(name), test: Test::Version(token) }))
         }

@@ -2,6 +2,7 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, CallStep, Facts};
+use super::holds::{Hold, NOT_A_HOLD};
 use super::idempotency::Idempotency;
 use super::json::{self, Bounded, Object, bytes_field};
 use super::response::{ApiError, Response};
@@ -59,6 +60,7 @@ struct ConditionBody {
     number: Option<NumberTest>,
     lease: Option<String>,
     lease_base64: Option<String>,
+    hold: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -111,7 +113,7 @@ enum Verb {
 pub(super) fn parse(body: &[u8]) -> Result<Txn, ApiError> {
     let body: TxnBody = json::read(body)?;
     Ok(Txn {
-        conditions: convert("if", body.r#if, ConditionBody::into_condition)?,
+        conditions: convert("if", body.r#if, ConditionBody::into_conditions)?.concat(),
         then: convert("then", body.then, ActionBody::into_action)?,
         otherwise: convert("else", body.r#else, ActionBody::into_action)?,
         is_divisible: false,
@@ -124,7 +126,8 @@ fn convert<T, U>(name: &str, items: Bounded<T>, convert: fn(T) -> Result<U, Stri
 }
 
 impl ConditionBody {
-    fn into_condition(self) -> Result<Condition, String> {
+    /// The hold of a seat stands for two conditions, because deleting the lock's own key also breaks it.
+    fn into_conditions(self) -> Result<Vec<Condition>, String> {
         let tests = [
             self.exists.map(|exists| if exists { Test::Exists } else { Test::Absent }),
             bytes_field("value", self.value, self.value_base64)?.map(Test::Value),
@@ -135,11 +138,15 @@ impl ConditionBody {
         let key = bytes_field("key", self.key, self.key_base64)?;
         let lease = bytes_field("lease", self.lease, self.lease_base64)?;
 
-        match (key, lease, tests.next(), tests.next()) {
+        match (key, lease, self.hold, tests.next(), tests.next()) {
             (.., Some(Test::Version(version)), _) if version > 1 << 62 => Err("the version is too high".into()),
-            (Some(key), None, Some(test), None) => Ok(Condition { key, test }),
-            (None, Some(key), None, None) => Ok(Condition { key, test: Test::Lease }),
-            _ => Err("a condition has a key and one of exists, value, version and number; or only a lease".into()),
+            (Some(key), None, None, Some(test), None) => Ok(vec![Condition { key, test }]),
+            (None, Some(key), None, None, None) => Ok(vec![Condition { key, test: Test::Lease }]),
+            (None, None, Some(hold), None, None) => Ok(Hold::decode(hold.as_bytes()).ok_or(NOT_A_HOLD)?.conditions()),
+            _ => {
+                Err("a condition has a key and one of exists, value, version and number; or only a lease or a hold"
+                    .into())
+            }
         }
     }
 }
