@@ -133,7 +133,7 @@ fn change_beyond_the_conditions_is_reported() {
     }
     site.run("sync . app/ --split").ok();
 
-    for (round, line) in ["put app/1099 other", "del app/1098", "put app/1023 other"].into_iter().enumerate() {
+    for (round, line) in ["put app/1099 other", "del app/1098", "put app/1024 other"].into_iter().enumerate() {
         site.write("0000", round.to_string());
         site.answer_after("", line, "y").shows(1, "another writer has changed one meanwhile");
         site.run("sync . app/").shows(0, "in revision");
