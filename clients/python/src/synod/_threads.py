@@ -83,7 +83,7 @@ class ThreadChannel(Channel):
             elif self._reader is not call:
                 call.waiter = call.waiter or SimpleQueue()
                 self._sleepers[call] = None
-            if not call.answers:  # an interrupt can take a call off the channel without giving it an answer or a failure
+            if not call.answers:  # an interrupt can take a call off the channel before it has an outcome
                 call.failure = call.failure or self.failure
             return not (call.answers or call.failure)
 
