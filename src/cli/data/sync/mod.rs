@@ -27,7 +27,7 @@ use synod_client::blocking::Client;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
 use synod_proto::kv::query::Entry;
-use synod_proto::kv::{Condition, Range};
+use synod_proto::kv::{Condition, Range, RangeContent};
 use writes::{Stop, Written};
 
 /// Make a prefix equal to a folder, with one key for each file
@@ -158,12 +158,18 @@ fn compare_again(
     unguarded: &[&Bytes],
 ) -> Outcome {
     let during = planned_at + 1..own.last().copied().unwrap_or(0);
-    if during.is_empty() || (unguarded.is_empty() && !args.delete) {
+    let was_alone = during.end <= planned_at + own.len() as u64;
+    if was_alone || (unguarded.is_empty() && !args.delete) {
         return Outcome::Written;
     }
     let prefix = args.prefix.as_bytes();
-    let Ok(mut entries) = client.scan(Range::of_prefix(prefix.to_vec()).with_details()).map(|stored| stored.entries)
-    else {
+    let range = Range::of_prefix(prefix.to_vec());
+    let range = if args.delete {
+        range.with_details()
+    } else {
+        Range { content: RangeContent::Keys, ..range }
+    };
+    let Ok(mut entries) = client.scan(range).map(|stored| stored.entries) else {
         return Outcome::Differs("the keys are written, but could not be compared again; repeat the command");
     };
 
@@ -180,7 +186,7 @@ fn compare_again(
 
     let is_planned = |entry: &Entry| steps.binary_search_by(|step| step.key.cmp(&entry.key)).is_ok();
     entries.retain(|entry| during.contains(&entry.value.created) && !is_planned(entry));
-    if plan::steps(Folder::default(), &entries, prefix, args.delete).iter().any(Step::is_write) {
+    if args.delete && plan::steps(Folder::default(), &entries, prefix, true).iter().any(Step::is_write) {
         return Outcome::Differs(
             "the keys are written, but another writer has added one meanwhile; repeat the command to delete it",
         );
