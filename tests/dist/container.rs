@@ -2,14 +2,14 @@
 
 use crate::hosts::Host;
 use crate::process::Process;
-use crate::tools::{poll, write};
+use crate::tools::{poll, run, write};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempDir};
 
 pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -47,17 +47,23 @@ pub(crate) struct Container {
     /// `unshare`, which waits for process 1.
     parent: Process,
     log: NamedTempFile,
+    /// A copy of the image, so that no other container sees the mount points of this one.
+    _layer: TempDir,
 }
 
 impl Container {
     pub(crate) fn start(host: &Host, spec: Spec) -> Container {
+        let layer = tempfile::tempdir_in(spec.root.parent().unwrap()).unwrap();
+        let root = layer.path().join("root");
+        run(Command::new("cp").arg("-al").arg(&spec.root).arg(&root));
+
         let mut command = host.command("unshare");
         command.args(["--mount", "--uts", "--pid", "--fork", "sh", "-ec", SETUP, "sh"]);
-        command.arg(&spec.root).args([&spec.user.to_string(), &spec.host_name]);
-        fs::create_dir_all(spec.root.join("proc")).unwrap();
+        command.arg(&root).args([&spec.user.to_string(), &spec.host_name]);
+        fs::create_dir_all(root.join("proc")).unwrap();
         let null = ("/dev/null".into(), "/dev/null".into(), "rw");
         for (source, target, mode) in spec.mounts.iter().chain([&null]) {
-            let mount_point = spec.root.join(&target[1..]);
+            let mount_point = root.join(&target[1..]);
             if source.is_dir() {
                 fs::create_dir_all(mount_point).unwrap();
             } else if !mount_point.exists() {
@@ -70,7 +76,7 @@ impl Container {
         let output = || log.as_file().try_clone().unwrap();
         // A container that runs `cat` waits for this pipe, and so ends even if the test is killed.
         let parent = Process::spawn(command.stdin(Stdio::piped()).stdout(output()).stderr(output()));
-        let mut container = Container { spec, parent, log };
+        let mut container = Container { spec, parent, log, _layer: layer };
         poll("the container is set up", || container.is_set_up() || container.exit_code().is_some());
         container
     }
