@@ -31,7 +31,7 @@ pub struct Options {
     pub watchers: Option<usize>,
     /// Number of clients that take turns at a lock; `None`: drawn.
     pub lockers: Option<usize>,
-    /// Number of Redis clients, at most [`REDIS_CLIENTS_MAX`](super::REDIS_CLIENTS_MAX); `None`: drawn.
+    /// Number of Redis clients, at most [`synod_workload::redis::CLIENTS_MAX`]; `None`: drawn.
     pub redis_clients: Option<usize>,
     /// Number of HTTP clients; `None`: drawn.
     pub http_clients: Option<usize>,

@@ -45,7 +45,7 @@ impl Client {
     }
 
     /// All entries of a range as they were at a recent revision, without TTLs. Fails with
-    /// [`Cause::Compacted`](crate::Cause::Compacted) if no node remembers it.
+    /// [`Cause::Compacted`] if no node remembers it.
     pub async fn scan_at(&self, range: Range, revision: u64) -> Result<Snapshot, Error> {
         let mut scan = At { revision, task: SortedScan::new(range) };
         self.run_task(&mut scan).await?;

@@ -1,7 +1,7 @@
 //! The users that a cluster keeps, what it remembers of earlier ones, and every change to them.
 //!
 //! The cluster's table holds both as text, which only this module reads: the users in the form of a users file, and
-//! their [`History`]. A change that fails leaves both as they were.
+//! their `History`. A change that fails leaves both as they were.
 
 use super::edit;
 use super::history::{Fingerprint, History};

@@ -4,7 +4,7 @@
 //! The plan of faults rarely hits the millisecond in which a command runs. So some conversations bring a fault of their own:
 //! their node stops hearing its peers just before the last bytes arrive, or the leader leaves a gap (`gap`).
 //!
-//! Not here: their commands and the check of their replies ([`crate::redis`]).
+//! Not here: their commands and the check of their replies ([`synod_workload::redis`]).
 
 use super::client::{Mix, SimClient};
 use super::operations::KEY_PREFIX;

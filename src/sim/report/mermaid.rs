@@ -3,7 +3,7 @@
 //!
 //! The length is bounded, so that a diagram fits on a page.
 //!
-//! Not here: Mermaid's syntax ([`super::diagram`]).
+//! Not here: Mermaid's syntax ([`synod_command::diagram`]).
 
 use super::narrate;
 use super::transcript::{Line, LineKind, Transit};
