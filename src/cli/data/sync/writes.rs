@@ -68,7 +68,8 @@ pub(super) fn check_size(writes: &[&Step]) -> CliResult<()> {
     )))
 }
 
-/// The keys of files that another writer can change without failing the last of the `revisions` that [`write()`] has taken.
+/// The keys whose change by another writer would not have stopped [`write()`]: the equal keys that have got no condition, and
+/// the written keys if it has taken several `revisions`.
 pub(super) fn unguarded<'a>(writes: &[&'a Step], equal: &'a [Condition], revisions: usize) -> Vec<&'a Bytes> {
     let guarded = if check_size(writes).is_ok() { ACTIONS_MAX - writes.len() } else { 0 };
     let puts = writes.iter().filter(|step| revisions > 1 && step.verdict != Verdict::Delete);
