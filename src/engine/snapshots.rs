@@ -357,9 +357,11 @@ impl<Fs: Files> Snapshots<Fs> {
         context.now >= self.not_before && (self.is_requested || self.is_backup_requested || is_useful)
     }
 
-    /// Whether the log has grown by an interval.
+    /// Whether the log has grown by an interval. Copying takes no space, so a large disk allows no more of it
+    /// (`copying-counts-as-work`).
     fn has_grown(&self, context: &TurnContext<'_, Fs>) -> bool {
-        context.storage.wal().bytes_from(self.since) + (context.copied() - self.copied_at_begin) >= self.interval()
+        let copied = context.copied() - self.copied_at_begin;
+        copied >= self.least_interval() || context.storage.wal().bytes_from(self.since) + copied >= self.interval()
     }
 
     /// `snapshot-in-transfer-stays`: whether the next snapshot waits because an existing one is being sent to a peer.
@@ -368,9 +370,11 @@ impl<Fs: Files> Snapshots<Fs> {
         let is_sent = sent_at.is_some_and(|at| context.now.since(at) < SEND_TIMEOUT);
         // Longer intervals must not use up the log that is kept for the peer.
         let lengthening = INTERVALS_IN_LOG * (self.interval() - self.least_interval());
-        let log_bytes_max = self.newest_bytes() + SENDING_LOG * self.snapshot_bytes + lengthening;
+        let log_bytes_max = self.newest_bytes() + SENDING_LOG * self.snapshot_bytes;
         let copied = context.copied() - self.copied_at_begin; // `copying-counts-as-work`
-        is_sent && context.storage.wal().bytes() + copied + self.interval() < log_bytes_max
+        is_sent
+            && copied + self.least_interval() < log_bytes_max
+            && context.storage.wal().bytes() + copied + self.interval() < log_bytes_max + lengthening
     }
 
     /// Begins a snapshot of the current state. If the disk lacks the space for it, makes room instead.

@@ -1,7 +1,7 @@
 //! Snapshots and truncation in a loop whose disk fails between, and within, any two file operations.
 
 use super::*;
-use crate::kv::State;
+use crate::kv::{Action, State, Ttl, Txn};
 use crate::machine::Note;
 use crate::recover::{self, RecoverError};
 use crate::snapshots::Offer;
@@ -309,6 +309,32 @@ fn longest_log_percent(copies: u64) -> u64 {
 fn interval_is_a_sixteenth_of_the_disk_up_to_a_snapshot() {
     let percents = [5, 8, 16, 1_000].map(longest_log_percent);
     assert!(matches!(percents, [30..=45, 49..=64, 99..=114, 99..=114]), "{percents:?}");
+}
+
+#[test]
+fn large_disk_does_not_lengthen_the_copying_of_a_start() {
+    const VALUES: u64 = 50;
+    const VALUE_BYTES: u64 = 12_000;
+    let disk = SimDisk::new(5);
+    disk.set_capacity(1_000 * VALUES * VALUE_BYTES);
+    let (mut turn, mut env) = begin_with(&disk, |settings| settings.disk_reserve = 1 << 16).unwrap();
+    let mut writer = Writer::default();
+    writer.work(&mut turn, &mut env, 0).unwrap();
+    for number in 1..=2 * VALUES {
+        let op = put(format!("large-{}", number % VALUES), vec![b'v'; VALUE_BYTES as usize]);
+        writer.ask(&mut turn, &mut env, numbered(number, op)).unwrap();
+    }
+
+    // Each renewal copies one value, so the copying reaches the size of the data after `VALUES` of them.
+    let first = turn.machine().state().applied().0;
+    let mut replayed_max = 0;
+    for number in 2 * VALUES + 1..=8 * VALUES {
+        let renewal = Txn::when([]).then([Action::Expire { key: "large-0".into(), ttl: Ttl::After(60_000) }]);
+        writer.ask(&mut turn, &mut env, numbered(number, RequestOp::Write(Op::Txn(renewal.into())))).unwrap();
+        let newest = turn.storage_status().snapshots.kept[0].slot.0;
+        replayed_max = replayed_max.max(turn.machine().state().applied().0 - newest.max(first));
+    }
+    assert!((VALUES..2 * VALUES).contains(&replayed_max), "{replayed_max}");
 }
 
 /// A node that has begun to write a requested snapshot.
