@@ -145,9 +145,9 @@ impl Store {
         }
 
         let edited = self.ended.keeps_edited.then(|| stored.clone());
-        self.totals.subtract(key, stored);
+        self.totals.subtract_value(key, stored);
         let content = Content::Collection(stored.take_collection()?);
-        self.totals.add(key, stored);
+        self.totals.add_value(key, stored);
         let lifetime = stored.lifetime();
 
         if let Some(edited) = edited {

@@ -30,7 +30,7 @@ pub(super) struct Totals {
 
 impl Totals {
     pub(super) fn add(&mut self, key: &[u8], stored: &Stored) {
-        self.add_flushed(key, stored);
+        self.add_value(key, stored);
         if let Some(count) = self.database_of(key) {
             count.keys += 1;
             count.expiring += u64::from(stored.expiry().is_some());
@@ -38,16 +38,24 @@ impl Totals {
     }
 
     pub(super) fn subtract(&mut self, key: &[u8], stored: &Stored) {
-        self.subtract_flushed(key, stored);
+        self.subtract_value(key, stored);
         if let Some(count) = self.database_of(key) {
             count.keys -= 1;
             count.expiring -= u64::from(stored.expiry().is_some());
         }
     }
 
-    /// Adds a key to all sums but the count of its database.
+    /// A key that stays has got an expiry, or has lost it.
+    pub(super) fn note_expiry(&mut self, key: &[u8], has_expiry: bool) {
+        if let Some(count) = self.database_of(key) {
+            count.expiring = if has_expiry { count.expiring + 1 } else { count.expiring - 1 };
+        }
+    }
+
+    /// Adds a key to all sums but the count of its database. That count lacks a flushed key, and keeps one whose value is
+    /// replaced.
     #[inline(always)]
-    pub(super) fn add_flushed(&mut self, key: &[u8], stored: &Stored) {
+    pub(super) fn add_value(&mut self, key: &[u8], stored: &Stored) {
         let (bytes, elements) = stored.size();
         self.bytes += key.len() as u64 + bytes;
         if let Some(collection) = stored.collection() {
@@ -64,7 +72,7 @@ impl Totals {
     }
 
     #[inline(always)]
-    pub(super) fn subtract_flushed(&mut self, key: &[u8], stored: &Stored) {
+    pub(super) fn subtract_value(&mut self, key: &[u8], stored: &Stored) {
         let (bytes, elements) = stored.size();
         self.bytes -= key.len() as u64 + bytes;
         if let Some(collection) = stored.collection() {
