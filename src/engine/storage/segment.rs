@@ -208,9 +208,8 @@ impl<F: File> NewSegment<F> {
     /// Writes at most `bytes_max` of the missing zeros. After the last, syncs the file and gives it its final name.
     /// Returns whether the segment is ready.
     pub(super) fn advance<Fs: Files<File = F>>(&mut self, files: &Fs, bytes_max: u32) -> Result<bool, Failure> {
-        let name = temporary_name(self.segment);
         let count = (self.size - self.written).min(bytes_max);
-        let failed = |source| Failure::new("preallocate", files.path(&name), source);
+        let failed = |source| Failure::new("preallocate", files.path(&temporary_name(self.segment)), source);
         if count > 0 {
             let written = self.file.write_zeros(self.written.into(), count.into());
             written.map_err(failed)?;
@@ -223,7 +222,7 @@ impl<F: File> NewSegment<F> {
         }
 
         self.file.sync().map_err(failed)?;
-        rename(files, &name, &segment_name(self.segment))?;
+        rename(files, &temporary_name(self.segment), &segment_name(self.segment))?;
         sync_directory(files)?;
         Ok(true)
     }
