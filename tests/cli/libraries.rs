@@ -1,8 +1,11 @@
 //! `synod import` of libraries of Redis functions, into a cluster that has some.
 
+use crate::support::far_link::Link;
 use crate::support::redis::{REDIS_FLAGS, Redis};
 use crate::support::run::{Ran, Run};
 use crate::support::{TestCluster, start_cluster};
+use std::thread;
+use std::time::Duration;
 
 struct Store {
     cluster: TestCluster,
@@ -67,6 +70,36 @@ fn replaced_library_is_named() {
         store.padding = padding;
         let ran = store.import(&[], [new, "billing 1 pay, shop 1 buy sell", &format!("billing 1 pay, {new}")]);
         ran.reports(0, r#"replaced the library "shop""#);
+    }
+}
+
+#[test]
+fn library_that_is_loaded_during_an_import_stays() {
+    let mut store = Store::start();
+    let mut link = Link::new(Duration::from_millis(200), 100_000_000);
+    let far = link.lead_to(&store.cluster.addresses()[0]);
+
+    // Each import removes a function, and the second needs several writes.
+    for padding in [0, 300_000] {
+        store.padding = padding;
+        let saved = store.fill("shop 2 buy");
+        store.padding = 0;
+        store.fill("shop 1 buy sell");
+
+        let mut import = store.cluster.synod(["import", "-", "--endpoints", &far]);
+        let import = thread::spawn(move || import.run_with(saved));
+        let mut loaded = 0;
+        while !import.is_finished() {
+            let code = format!("#!lua name=l{loaded}\nredis.register_function('f{loaded}', function() return 1 end)");
+            assert!(store.redis.call(&["FUNCTION", "LOAD", &code]).starts_with('$'));
+            loaded += 1;
+            thread::sleep(Duration::from_millis(20));
+        }
+
+        for number in 0..loaded {
+            assert_eq!(store.redis.ask(&format!("FCALL f{number} 0")), ":1");
+        }
+        import.join().unwrap().reports(3, "another client has changed the libraries");
     }
 }
 

@@ -1,8 +1,8 @@
 //! Imports libraries of Redis functions one by one, although they share the key [`LIBRARIES`].
 //!
 //! The saved libraries are compared with the live ones, and those that change are written together. That write requires the
-//! version that was read, so it loses no library that another client loads meanwhile. But such a write can only add fields,
-//! and has a limited size. Otherwise the key is replaced as a whole, on which no condition is possible.
+//! version that was read, so it loses no library that another client loads meanwhile. A single load can only add fields
+//! under that condition, and has a limited size. Any other change replaces the key as a whole, through a staging key.
 
 use super::ImportArgs;
 use super::advice::Advice;
@@ -158,13 +158,12 @@ impl<'a> LibraryImporter<'a> {
 
         let only_adds = live.iter().all(|(field, _)| whole.contains(field));
         let whole = entry_of(whole);
-        let addition = single_load(&entry_of(added));
-        let load = match addition {
-            Some(load) if only_adds && version.is_some() => Some(Load { continues: version, ttl: Ttl::Keep, ..load }),
-            _ => single_load(&whole),
-        };
-        if let Some(load) = load {
-            let done = requests.run(write(Load { if_absent: version.is_none(), ..load }))?;
+        if only_adds && let Some(load) = single_load(&entry_of(added)) {
+            let load = match version {
+                Some(_) => Load { continues: version, ttl: Ttl::Keep, ..load },
+                None => Load { if_absent: true, ..load },
+            };
+            let done = requests.run(write(load))?;
             return if matches!(done.answer, Answer::Written { .. }) {
                 Ok(())
             } else {
@@ -173,9 +172,17 @@ impl<'a> LibraryImporter<'a> {
         }
 
         let mut replacer = Replacer::new(self.global).map_err(Stop::Io)?;
-        match replacer.write(&whole, version.is_none(), large::InPlace::WithoutLoss).map_err(Stop::Io)? {
+        let outcome = match version {
+            Some(version) => replacer.write_whole(&whole, Some(version.get())),
+            None => replacer.write(&whole, true, large::InPlace::WithoutLoss),
+        };
+        match outcome.map_err(Stop::Io)? {
             large::Outcome::Moved(_) | large::Outcome::Written => Ok(()),
             large::Outcome::Exists | large::Outcome::Interrupted => Err(changed_meanwhile()),
+            large::Outcome::Failed { end: End::NotDone(mut failure), is_incomplete: false } => {
+                failure.detail = format!("the hash of the function libraries is unchanged: {}", failure.detail);
+                Err(Stop::Request(End::NotDone(failure)))
+            }
             large::Outcome::Failed { end, .. } => Err(Stop::Request(end)),
         }
     }
