@@ -88,7 +88,10 @@ pub(super) fn seats(api: &mut Api<'_>) {
     assert_eq!(api.post("/v1/txn", &[], &fenced).ok()["held"], false);
     let by_token = format!("/v1/keys/state?lock=job,seat=1&token={}", held["token"]);
     assert_eq!(api.put(&by_token, "").error(), "400 bad_request");
-    assert_eq!(api.post("/v1/txn", &[], &json!({ "if": [{ "hold": "AAAA" }] })).error(), "400 bad_request");
+    // The second is the hold of the plain lease `abc`, which says nothing about a lock.
+    for hold in ["AAAA", "AAAAAAAAAAAAAAAAAABhYmM"] {
+        assert_eq!(api.post("/v1/txn", &[], &json!({ "if": [{ "hold": hold }] })).error(), "400 bad_request");
+    }
     revoke(api, &lease);
 }
 

@@ -203,7 +203,7 @@ fn the_schemas_and_the_server_accept_the_same_combinations_of_fields() {
     let samples = json!({
         "key": "k", "key_base64": "aw==", "value": "v", "value_base64": "dg==", "lease": "lock/a/1", "exists": true,
         "lease_base64": "bG9jay9hLzE=", "version": 1, "number": { "ge": 1 }, "ttl_ms": 1, "keep_ttl": true, "by": 1,
-        "holder": "h", "holders": 2, "wait_ms": 1, "keep_place": false, "hold": "AAAAAAAAAAAAAAAAAABhYmM",
+        "holder": "h", "holders": 2, "wait_ms": 1, "keep_place": false, "hold": "AAAAAAAAAAEAAQABAAZsb2NrL2EvMQ",
     });
     let schemas = &document.root["components"]["schemas"];
     let verbs = schemas["Action"]["properties"]["op"]["enum"].as_array().unwrap();

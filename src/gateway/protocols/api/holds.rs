@@ -63,7 +63,7 @@ impl HeldLock {
     }
 
     /// The conditions under which the lock is still held.
-    fn conditions(&self) -> impl Iterator<Item = Condition> {
+    pub(super) fn conditions(&self) -> impl Iterator<Item = Condition> {
         let is_own = Condition { key: self.own_key(), test: Test::Version(self.token) };
         [is_own].into_iter().chain(self.seats().map(|seats| seats.is_admitted()))
     }
@@ -135,7 +135,7 @@ impl Hold {
     }
 
     /// The conditions under which the client still has the lock, or the plain lease.
-    pub(super) fn conditions(&self) -> Vec<Condition> {
+    fn conditions(&self) -> Vec<Condition> {
         match &self.lock {
             Some(lock) => lock.conditions().collect(),
             None => vec![Condition { key: self.lease.clone(), test: Test::Lease }],

@@ -15,6 +15,9 @@ use synod_proto::kv::{
 };
 use synod_proto::wire::{Code, RequestOp};
 
+const FORMS_OF_CONDITIONS: &str =
+    "a condition has a key and one of exists, value, version and number; or only a lease or a hold";
+
 /// When a written key expires.
 #[derive(Clone, Debug)]
 pub(super) enum Expiry {
@@ -113,21 +116,33 @@ enum Verb {
 pub(super) fn parse(body: &[u8]) -> Result<Txn, ApiError> {
     let body: TxnBody = json::read(body)?;
     Ok(Txn {
-        conditions: convert("if", body.r#if, ConditionBody::into_conditions)?.concat(),
-        then: convert("then", body.then, ActionBody::into_action)?,
-        otherwise: convert("else", body.r#else, ActionBody::into_action)?,
+        conditions: conditions_of(body.r#if)?,
+        then: actions_of("then", body.then)?,
+        otherwise: actions_of("else", body.r#else)?,
         is_divisible: false,
     })
 }
 
-fn convert<T, U>(name: &str, items: Bounded<T>, convert: fn(T) -> Result<U, String>) -> Result<Vec<U>, ApiError> {
-    let convert = |(index, item)| convert(item).map_err(|why| ApiError::bad_request(format!("{name}[{index}]: {why}")));
-    items.0.into_iter().enumerate().map(convert).collect()
+fn conditions_of(bodies: Bounded<ConditionBody>) -> Result<Vec<Condition>, ApiError> {
+    let mut conditions = Vec::with_capacity(bodies.0.len());
+    for (index, body) in bodies.0.into_iter().enumerate() {
+        body.add_to(&mut conditions).map_err(|why| bad_item("if", index, &why))?;
+    }
+    Ok(conditions)
+}
+
+fn actions_of(name: &str, bodies: Bounded<ActionBody>) -> Result<Vec<Action>, ApiError> {
+    let convert = |(index, body): (usize, ActionBody)| body.into_action().map_err(|why| bad_item(name, index, &why));
+    bodies.0.into_iter().enumerate().map(convert).collect()
+}
+
+fn bad_item(list: &str, index: usize, why: &str) -> ApiError {
+    ApiError::bad_request(format!("{list}[{index}]: {why}"))
 }
 
 impl ConditionBody {
     /// The hold of a seat stands for two conditions, because deleting the lock's own key also breaks it.
-    fn into_conditions(self) -> Result<Vec<Condition>, String> {
+    fn add_to(self, conditions: &mut Vec<Condition>) -> Result<(), String> {
         let tests = [
             self.exists.map(|exists| if exists { Test::Exists } else { Test::Absent }),
             bytes_field("value", self.value, self.value_base64)?.map(Test::Value),
@@ -139,15 +154,16 @@ impl ConditionBody {
         let lease = bytes_field("lease", self.lease, self.lease_base64)?;
 
         match (key, lease, self.hold, tests.next(), tests.next()) {
-            (.., Some(Test::Version(version)), _) if version > 1 << 62 => Err("the version is too high".into()),
-            (Some(key), None, None, Some(test), None) => Ok(vec![Condition { key, test }]),
-            (None, Some(key), None, None, None) => Ok(vec![Condition { key, test: Test::Lease }]),
-            (None, None, Some(hold), None, None) => Ok(Hold::decode(hold.as_bytes()).ok_or(NOT_A_HOLD)?.conditions()),
-            _ => {
-                Err("a condition has a key and one of exists, value, version and number; or only a lease or a hold"
-                    .into())
+            (.., Some(Test::Version(version)), _) if version > 1 << 62 => return Err("the version is too high".into()),
+            (Some(key), None, None, Some(test), None) => conditions.push(Condition { key, test }),
+            (None, Some(key), None, None, None) => conditions.push(Condition { key, test: Test::Lease }),
+            (None, None, Some(hold), None, None) => {
+                let lock = Hold::decode(hold.as_bytes()).and_then(|hold| hold.lock).ok_or(NOT_A_HOLD)?;
+                conditions.extend(lock.conditions());
             }
+            _ => return Err(FORMS_OF_CONDITIONS.into()),
         }
+        Ok(())
     }
 }
 
