@@ -46,11 +46,8 @@ impl Hold {
         now: Time,
         rules: Rules,
     ) -> Hold {
-        let mut renewal = Txn::when([Condition::value(lock.key.clone(), value.clone())]).then([lock.renew()]);
-        if let Some(seats) = &seats {
-            renewal.conditions.push(seats.is_admitted());
-            renewal.then.push(seats.renew_gate());
-        }
+        let renewals = [lock.renew()].into_iter().chain(seats.as_deref().map(Seats::renew_gate));
+        let renewal = Txn::when(conditions_of(&lock, seats.as_deref(), &value)).then(renewals);
 
         Hold {
             renewal: Renewal::by(write(renewal), lock.ttl, begun(rules, sent, now)),
@@ -90,7 +87,7 @@ impl Hold {
 
     /// The conditions that this holder still has the lock. A seat keeps its key when someone deletes the gate.
     pub fn conditions(&self) -> Vec<Condition> {
-        [self.condition()].into_iter().chain(self.seats.iter().map(|seats| seats.is_admitted())).collect()
+        conditions_of(&self.lock, self.seats.as_deref(), &self.value)
     }
 
     /// The renewals alone, for a caller that keeps locks and leases alive with the same code.
@@ -140,8 +137,7 @@ impl Hold {
 
     /// The request that releases the lock. It does nothing if another has the lock.
     pub fn release(&self) -> RequestOp {
-        let is_admitted = self.seats.as_ref().map(|seats| seats.is_admitted());
-        write(Txn::when([self.condition()].into_iter().chain(is_admitted)).then(self.lock.remove()))
+        write(Txn::when(self.conditions()).then(self.lock.remove()))
     }
 
     /// The request that follows the release or the loss of a seat, so that other contenders need not wait for an expiry.
@@ -189,6 +185,11 @@ impl Hold {
     pub fn loss(&self) -> Failure {
         loss_of(&self.renewal)
     }
+}
+
+fn conditions_of(lock: &Expiring, seats: Option<&Seats>, value: &Bytes) -> Vec<Condition> {
+    let is_own = Condition::value(lock.key.clone(), value.clone());
+    [is_own].into_iter().chain(seats.map(Seats::is_admitted)).collect()
 }
 
 /// Why the lock with these renewals is not certain to be held any more.

@@ -10,7 +10,7 @@ use std::fs;
 use std::time::Duration;
 use synod::client::blocking::LockOptions;
 use synod::client::lock::{seat_key, seat_range};
-use synod::kv::Range;
+use synod::kv::{Action, Range, Txn};
 
 #[test]
 fn commands_share_a_lock_up_to_its_limit() {
@@ -83,6 +83,21 @@ fn both_clients_take_seats() {
     block_on(last.lost());
     assert!(block_on(last.release()).expect_err("it was lost").to_string().contains("lock_lost"));
     assert_eq!(client.entries(Range::default()).count(), 0);
+}
+
+#[test]
+fn seat_is_fenced_once_its_whole_lock_is_broken() {
+    let cluster = start_cluster(1, &[]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let tasks = connect(&cluster);
+    let first = client.lock_with_holders("job", 2, &long_lock()).expect("an answer").expect("a seat");
+    let second = block_on(tasks.lock_with_holders("job", 2, &long_lock())).expect("an answer").expect("a seat");
+    let fenced =
+        [first.conditions(), second.conditions()].map(|fence| Txn::when(fence).then([Action::put("state", "v")]));
+
+    assert_eq!(fenced.clone().map(|txn| client.txn(txn).expect("an answer").held), [true, true]);
+    client.del("lock/job").expect("deleted");
+    assert_eq!(fenced.map(|txn| client.txn(txn).expect("an answer").held), [false, false]);
 }
 
 /// A command that has run, by the lines that it has appended to a log that all commands share.
