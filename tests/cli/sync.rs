@@ -1,5 +1,6 @@
 //! `synod sync`: a folder becomes the keys of a prefix.
 
+use crate::support::far_link::Link;
 use crate::support::redis::Redis;
 use crate::support::run::{Ran, Run, at_terminal, read_to};
 use crate::support::{self, PATIENCE, TestCluster, start_cluster};
@@ -140,6 +141,23 @@ fn change_beyond_the_conditions_is_reported() {
     }
     site.write("0000", "last");
     site.answer_after("", "put app/without-a-file 1", "y").ok();
+}
+
+#[test]
+fn change_to_a_key_that_a_split_has_written_is_reported() {
+    let mut site = Site::with_files(&[]);
+    for number in 0..1_100 {
+        site.write(&format!("{number:04}"), "x".repeat(2_000));
+    }
+
+    // The upload takes six seconds.
+    let mut link = Link::new(Duration::from_millis(10), 3_000_000);
+    let far = link.lead_to(&site.cluster.addresses()[0]);
+    let sync =
+        site.cluster.synod(["sync", ".", "app/", "--split", "--endpoints", &far]).current_dir(&site.folder).start();
+    support::wait_for("the first key", || site.client.get("app/0000").unwrap().is_some());
+    site.client.put("app/0000", "other").unwrap();
+    Ran::end_of(sync).reports(1, "another writer has changed one meanwhile");
 }
 
 #[test]
