@@ -197,7 +197,9 @@ mod slow {
     fn acceptors_fail_at_random() {
         let ran = run_indented("--acceptor-failures").ok();
         assert_in_order(&ran.stderr, &["acceptor failed", "acceptor restarted", "acceptor failed"]);
-        assert!(ran.stderr.lines().last().is_some_and(|line| line.starts_with("linearizable")), "{ran:?}");
+        // The acceptors go on failing until the nodes have stopped.
+        let last = ran.stderr.lines().rfind(|line| !line.contains("WARN"));
+        assert!(last.is_some_and(|line| line.starts_with("linearizable")), "{ran:?}");
     }
 
     #[test]
