@@ -166,11 +166,14 @@ fn statuses_from_before_an_election_do_not_pass_for_current() {
     let follower = leader % 3 + 1;
     let mut browser = watch(&cluster, follower);
 
-    // The first trace without the leader waits for it. Here it takes until another node leads.
+    // The first trace without the leader waits for it. Here it takes until another node leads. A second one is fetched at
+    // once, because the connection to the leader may be closed by then.
     alter_traces(
         &mut browser,
         "const silent = trace.nodes.find((node) => !node.up);
-        if (silent) (window.problems ??= []).push(silent.problem);
+        if (silent) window.problems ??= fetch(this.url)
+            .then((response) => realJson.call(response))
+            .then((second) => [silent.problem, second.nodes.find((node) => !node.up).problem]);
         if (silent) await (window.election ??= new Promise((go) => (window.release = go)));",
     );
     cluster.ask(leader, "fault pause 30s").expect("it runs");
@@ -186,7 +189,7 @@ fn statuses_from_before_an_election_do_not_pass_for_current() {
     );
     let caption = browser.wait_for("window.next");
     assert!(caption.to_string().contains(" leads at "), "{caption}");
-    let problems = browser.eval("problems.slice(0, 2)");
+    let problems = browser.eval("problems");
     assert_eq!(problems, json!(["no answer within 1s", "an earlier request is still unanswered"]));
 }
 
