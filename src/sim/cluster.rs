@@ -51,6 +51,8 @@ pub(super) struct Cluster {
     pub shared: Shared,
     /// Longest downtime of a node that stops now, microseconds.
     pub down_us: u64,
+    /// The sum of the forward jumps of the wall clock in a cluster of one, which takes them for downtime.
+    pub skipped: Duration,
     /// Set once faults have ended.
     pub liveness_phase: Option<LivenessPhase>,
     /// `None`: the users and settings do not change while faults last.
@@ -101,6 +103,7 @@ impl Cluster {
             gap: Gap::default(),
             shared: Shared::new(checks, transcript),
             down_us,
+            skipped: Duration::ZERO,
             liveness_phase: None,
             administrator: None,
             operator_rng: None,

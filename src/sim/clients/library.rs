@@ -20,6 +20,7 @@ use std::time::Duration;
 use synod_client::machine::{Effect, Input as ClientInput};
 use synod_client::{Cause, End as OperationEnd, WriteId};
 use synod_gateway::Port;
+use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, KeyChanges, Op, Query, Writer};
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served, frame};
 use synod_workload::check::{Verdict, check};
@@ -314,7 +315,7 @@ impl Library {
             return Ok(());
         }
         let place = place(cluster, client, lane);
-        let recorded = self.recorder.invoke(place, op, cluster.now);
+        let recorded = self.recorder.invoke(place, op, history_time(cluster));
         recorded.map_err(|error| unrecorded(&error))
     }
 
@@ -331,13 +332,13 @@ impl Library {
         list.changes.retain(|change| !change.key.starts_with(KEY_PREFIX.as_bytes()));
         let ended = Ended::Done(Served::Changes(list));
 
-        self.recorder.invoke(place, op, cluster.now).map_err(|error| unrecorded(&error))?;
-        self.recorder.end(place, &ended, cluster.now).map_err(|error| unrecorded(&error))
+        self.recorder.invoke(place, op, history_time(cluster)).map_err(|error| unrecorded(&error))?;
+        self.recorder.end(place, &ended, history_time(cluster)).map_err(|error| unrecorded(&error))
     }
 
     fn record_end(&mut self, cluster: &Cluster, client: usize, lane: usize, ended: &Ended) -> Result<(), Violation> {
         let place = place(cluster, client, lane);
-        let recorded = self.recorder.end(place, ended, cluster.now);
+        let recorded = self.recorder.end(place, ended, history_time(cluster));
         recorded.map_err(|error| unrecorded(&error))
     }
 
@@ -431,6 +432,11 @@ pub(crate) fn submit_later(cluster: &mut Cluster, client: usize, lane: usize) {
     let pause = cluster.clients[client].pause(lane);
     let generation = cluster.clients[client].generation;
     cluster.queue.push(cluster.now + pause, Event::Submit { client, generation, lane });
+}
+
+/// The time in the history. A single node trusts its wall clock, so its TTLs may end earlier by as much as that has jumped.
+fn history_time(cluster: &Cluster) -> Time {
+    cluster.now + cluster.skipped
 }
 
 /// The number of a lane in the history, over all clients.

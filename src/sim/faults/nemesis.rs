@@ -277,7 +277,11 @@ fn inject_into_node(
             // one is the exception.
             let minority = (cluster.nodes.len() / 2).max(1);
             let error_ms = [0, 5_000, 3_600_000][rng.usize(0..3)];
-            cluster.nodes[node % minority].wall_clock_error_ms = if rng.bool() { error_ms } else { -error_ms };
+            let error_ms = if rng.bool() { error_ms } else { -error_ms };
+            let before_ms = std::mem::replace(&mut cluster.nodes[node % minority].wall_clock_error_ms, error_ms);
+            if cluster.nodes.len() == 1 && error_ms > before_ms {
+                cluster.skipped += Duration::from_millis(error_ms.abs_diff(before_ms));
+            }
         }
         Fault::SlowDisk => {
             cluster.fault(kind);
