@@ -36,6 +36,13 @@ test('a deadline that passes as an attempt begins makes no timer negative', asyn
   assert.equal(Math.min(...delays), 0); // Node.js prints a warning for less
 });
 
+test('a timer that fires early does not hide the cause behind a timeout', async (t) => {
+  const url = await node(t, done, { delayMs: 2000, refusals: 1 });
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => 0.99 * now());
+  await assert.rejects(new Client([url], { timeoutMs: 1000 }).get('a'), { code: 'http' });
+});
+
 test('an aborted call keeps a healthy node', async (t) => {
   t.mock.method(performance, 'now', () => 0);
   const stop = new AbortController();

@@ -49,12 +49,14 @@ async function serve(frame, socket, answer) {
 }
 
 /** Returns the URL of a node that sends what `answer` returns, as bytes or JSON, and stays silent if that is nothing. */
-export async function node(t, answer = done, { secret, leads = false, channelsMax = Infinity, delayMs = 0 } = {}) {
+export async function node(t, answer = done, options = {}) {
+  const { secret, leads = false, channelsMax = Infinity, delayMs = 0, refusals = 0 } = options;
   let channels = 0;
   const server = createServer().on('upgrade', async ({ headers }, socket) => {
     t.after(() => socket.destroy());
     socket.on('error', () => {});
     if (++channels > channelsMax) return socket.destroy();
+    if (channels <= refusals) return socket.end('HTTP/1.1 502 -\r\nContent-Length: 0\r\n\r\n');
     if (secret && headers.authorization !== `Bearer ${secret}`) {
       return socket.end('HTTP/1.1 401 -\r\n\r\n{"error": "unauthorized", "outcome": "not_done"}');
     }
