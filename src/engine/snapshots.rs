@@ -12,7 +12,8 @@
 //! * `full-disk-never-ends-node`: A full disk does not end the node here. First the spare files are removed, then the
 //!   older snapshot; then the new one is postponed.
 //! * `snapshot-in-transfer-stays`: A snapshot that is being sent to a peer, and the log after it, are kept as long as
-//!   the disk's bound allows. Otherwise a node that loads more slowly than the log grows would never catch up.
+//!   the disk's bound allows. Otherwise a node that loads more slowly than the log grows would never catch up. Copying
+//!   counts as log here, because a start replays it (`copying-counts-as-work`).
 //! * `spare-file-has-no-name`: Only unusable files are written over: a retired snapshot loses its name for good before
 //!   it becomes spare.
 //!
