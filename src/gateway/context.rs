@@ -226,6 +226,10 @@ impl Context<'_> {
             // A client that has logged out must still be able to end its watches.
             RequestOp::Unwatch { .. } if self.client.has_watched => Ok(()),
             RequestOp::ClusterConfig(request) if request.as_voter => config_requests::authorize_voter(request, self),
+            // `open-only-once-current`: a certificate passes for a user here, which is all that some requests need.
+            _ if matches!(self.shared.access, Access::Unknown) && !rights::is_diagnosis(op) => {
+                self.authorize(Right::Admin).or_else(|denied| self.reconsider(op, denied))
+            }
             _ => rights::of_request(op, &mut |needed| self.authorize(needed))
                 .or_else(|denied| self.reconsider(op, denied)),
         }
@@ -240,9 +244,7 @@ impl Context<'_> {
             (Access::Unknown, Identity::Certificate(_), RequestOp::Init(_))
         );
         // A command that runs as a voter must find the members, and see whether they have applied its change.
-        let finds_members = self.client.node_of_certificate().is_some()
-            && (matches!(op, RequestOp::Status | RequestOp::Nodes)
-                || matches!(op, RequestOp::Members(_)) && !op.has_effect());
+        let finds_members = self.client.node_of_certificate().is_some() && rights::is_diagnosis(op);
         if is_founder || finds_members {
             return Ok(());
         }

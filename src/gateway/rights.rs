@@ -35,6 +35,11 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
     }
 }
 
+/// Whether a request only asks for the status or the members.
+pub(crate) fn is_diagnosis(op: &RequestOp) -> bool {
+    matches!(op, RequestOp::Status | RequestOp::Nodes) || matches!(op, RequestOp::Members(_)) && !op.has_effect()
+}
+
 /// Whether a request lists the keys of a lease, so that its answer must pass [`of_lease_keys`].
 #[inline]
 pub(crate) fn lists_lease_keys(op: &RequestOp) -> bool {

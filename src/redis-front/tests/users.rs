@@ -11,6 +11,7 @@ use synod_gateway::{Action, Port};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::cluster_config::{ClusterConfig, ConfigRequest, Replacement};
+use synod_proto::kv::{Moment, Query};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::{Code, Frame, Outcome, RequestOp, Secret};
 
@@ -89,6 +90,30 @@ fn node_without_users_opens_only_once_current() {
     assert_eq!(read_everywhere(&mut bench, "anybody"), ADMITTED);
     assert!(bench.is_open(with_certificate));
     assert!(!bench.is_open(with_secret), "it would have all rights");
+}
+
+#[test]
+fn node_that_does_not_know_its_users_admits_only_diagnoses() {
+    let is_admitted = |bench: &mut Bench, op: &RequestOp| {
+        let id = bench.connect(Port::Binary, "anybody");
+        bench.send(id, &request(1, op.clone()));
+        !bench.requests().is_empty()
+    };
+    // These name no key, so any user may send them.
+    let queries = [Query::RevisionAt(Moment::Date(1)), Query::Keys(Vec::new())];
+    let stale = queries.clone().map(|query| RequestOp::QueryStale { query, at_least: Slot(0) });
+    let keyless = [queries.map(RequestOp::Query), stale].concat();
+
+    let mut bench = Bench::starting(None);
+    assert!(is_admitted(&mut bench, &RequestOp::Nodes));
+    for op in &keyless {
+        assert!(!is_admitted(&mut bench, op), "{op:?}");
+    }
+
+    catch_up(&mut bench);
+    for op in &keyless {
+        assert!(is_admitted(&mut bench, op), "{op:?}");
+    }
 }
 
 #[test]
