@@ -496,3 +496,16 @@ def test_fastapi_example(cluster):
         assert sorted(it.result()["number"] for it in invoices) == [1, 2]
         server.terminate()
         assert server.communicate(timeout=PATIENCE)[1] == b""
+
+
+@in_loop
+async def test_a_timer_that_fires_early_does_not_hide_the_cause_behind_a_timeout(monkeypatch):
+    loop = asyncio.get_running_loop()
+    call_at = loop.call_at
+    monkeypatch.setattr(loop, "call_at", lambda when, *rest, **options: call_at(when - 0.01, *rest, **options))
+
+    with scripted(upgrade=[b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n", FROZEN]) as (url, _):
+        async with Client(url, timeout=1, attempt_timeout=5) as client:
+            with pytest.raises(synod.UnavailableError) as raised:
+                await client.get("a")
+    assert raised.value.code == "http"

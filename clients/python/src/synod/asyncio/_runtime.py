@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import math
 import threading
+import time
 import weakref
 from collections.abc import Callable
 
@@ -20,9 +21,14 @@ class TaskFlag:
         self.is_set = self._event.is_set
 
     async def wait(self, timeout: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None if timeout == math.inf else timeout):
-                await self._event.wait()
+        end = time.monotonic() + timeout
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None if timeout == math.inf else timeout):
+                    await self._event.wait()
+            # Some loops, such as uvloop, fire a timer a little early.
+            if self.is_set() or (timeout := end - time.monotonic()) <= 0:
+                return
 
 
 class TaskRuntime:
