@@ -12,7 +12,7 @@
 
 mod caller;
 pub mod client;
-mod http_clients;
+pub(super) mod http_clients;
 pub(super) mod lanes;
 pub(super) mod large_strings;
 pub(super) mod leases;

@@ -4,7 +4,7 @@ use super::bad_hello;
 use super::disk_loss::{self, foreign_backup};
 use super::plan::{Action, Plan, PlannedFault};
 use super::{Fault, FaultSet};
-use crate::clients::Clients;
+use crate::clients::{Clients, http_clients};
 use crate::cluster::Cluster;
 use crate::network::sick_links::{LinkIllness, SickLink};
 use crate::network::{Conditions, Host};
@@ -45,7 +45,10 @@ impl Nemesis {
     pub(crate) fn new(options: &Options, prng: Prng) -> Nemesis {
         let plan = Plan::draw(options, prng);
         // Wall clocks do not jump if the members change: the wrong ones might not be a minority in every configuration.
-        let muted = (options.mute.iter()).chain(options.changes_members().then_some(Fault::WallClockJump));
+        // Nor if HTTP clients use a cluster of one, which forgets idempotency keys by its own wall clock.
+        let trusts_one_clock = options.size() == 1 && !http_clients::hosts(options, prng).is_empty();
+        let needs_right_clocks = options.changes_members() || trusts_one_clock;
+        let muted = (options.mute.iter()).chain(needs_right_clocks.then_some(Fault::WallClockJump));
         Nemesis { enabled: muted.fold(plan.kinds, FaultSet::without), plan }
     }
 
