@@ -35,7 +35,16 @@ function subscribe(signal) {
  */
 export function wait(ms, signal, promise) {
   const { promise: ended, resolve, reject } = Promise.withResolvers();
-  const timer = setTimeout(resolve, Math.max(0, ms));
+  const end = performance.now() + ms;
+  let timer = setTimeout(onTimer, Math.max(0, ms));
+
+  // Node.js can fire a timer a little early.
+  function onTimer() {
+    const leftMs = end - performance.now();
+    if (leftMs > 0) timer = setTimeout(onTimer, leftMs);
+    else resolve(undefined);
+  }
+
   const detach = onAbort(signal, () => resolve(undefined));
   promise?.then(resolve, reject);
   return /** @type {Promise<any>} */ (ended).finally(() => {

@@ -127,8 +127,7 @@ export class Transport {
         if (once && isResult(answer)) throw answer;
 
         const now = performance.now();
-        // A timer can fire a little early, so the clock alone does not show that `end` has cut the attempt short.
-        const isLate = Math.max(now, sent + call.times.patienceMs) >= end && !request.waits;
+        const isLate = now >= end && !request.waits;
         const isCancelled = signal?.aborted;
         const silenceMs = now - (call.channel?.asked ?? sent);
         const step = nextStep(state, { error: answer, isClosing: now >= closing, isLate, isCancelled, silenceMs });
