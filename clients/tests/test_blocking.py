@@ -13,7 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import synod
 from harness import PATIENCE, ROOT, Link, in_background, run, wait_for
-from scripted import ANSWER, FROZEN, LOST, accepted, done, entry, event, frame, refusal, response, scripted
+from scripted import ANSWER, FROZEN, LOST, Delayed, accepted, done, entry, event, frame, refusal, response, scripted
+from synod._codec import events_of
 from synod._threads import ThreadChannel
 
 LEASE = response({"id": "1", "hold": "lease"}, 201)
@@ -291,6 +292,23 @@ def test_follow_yields_revisions_that_arrive_together(monkeypatch):
     ):
         copies = client.follow("")
         assert [next(copies).revision for _ in range(3)] == [1, 2, 3]
+
+
+def test_progress_wakes_only_a_watch_that_waits_for_it(monkeypatch):
+    read = []
+    monkeypatch.setattr("synod._watch.events_of", lambda body: read.append(body) or events_of(body))
+    has_begun = threading.Event()
+    quiet = [event("progress", 2), event("progress", 3)]
+    first = [event("initial", k="1"), Delayed(0.3, event("progress", 1))]
+    first += [lambda _: has_begun.wait(PATIENCE) and [*quiet, LOST]]
+    second = [event("progress", 3), event("change", 4, 5, k="2"), Delayed(0.3, event("progress", 5))]
+    with scripted(first, second) as (url, seen), synod.Client(url, attempt_timeout=20) as client:
+        watch = client.watch("k", initial=True)
+        assert next(watch).is_initial
+        has_begun.set()
+        assert next(watch).revision == 4
+    assert seen[1].path.endswith("&after=3")
+    assert quiet[0].body not in read
 
 
 def test_large_changes_do_not_make_a_consumer_slow(monkeypatch):

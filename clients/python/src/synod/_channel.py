@@ -11,7 +11,20 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ._codec import ANSWER, ANSWER_HEAD, CALL, CANCEL, ERROR, FRAME_BYTES_MAX, HEADER, INITIAL, PING, frame, refusal
+from ._codec import (
+    ANSWER,
+    ANSWER_HEAD,
+    CALL,
+    CANCEL,
+    ERROR,
+    FRAME_BYTES_MAX,
+    HEADER,
+    INITIAL,
+    PING,
+    frame,
+    lone_progress,
+    refusal,
+)
 from ._dial import Link
 from ._errors import SynodError, UnavailableError, UnknownOutcomeError
 
@@ -51,7 +64,9 @@ class Call:
         "failure",
         "id",
         "is_cleanup",
+        "is_idle",
         "patience",
+        "reached",
         "read",
         "received",
         "until",
@@ -71,6 +86,10 @@ class Call:
         self.received = 0
         self.read = 0
         self.behind_since = 0.0
+        self.is_idle = False
+        """A watch's consumer has dealt with all that it has read, and waits for nothing but a change."""
+        self.reached = 0
+        """The revision of a progress that has arrived while the watch was idle, and after its last answer."""
         # These two belong to `Channel.wait`.
         self.waiter: Any = None
         self.until = math.inf
@@ -247,7 +266,12 @@ class Channel(ABC):
 
         if not has_more:
             self._calls.pop(request_id, None)
+        elif not call.answers and call.is_idle and (reached := lone_progress(body)):
+            # In a busy cluster, every watch gets progress. Waking thousands of threads for it would delay the changes.
+            call.reached = reached
+            return
         else:
+            call.reached = 0
             if not call.answers:
                 call.behind_since = self.heard
             elif call.received - call.read > UNREAD_BYTES_MAX and self.heard - call.behind_since > LAG_MAX:

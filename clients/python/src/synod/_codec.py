@@ -98,6 +98,11 @@ def events_of(body: bytes) -> Iterator[tuple[int, int, int, list[Change], list[R
         yield kind, revision, last_revision, changes, ranges
 
 
+def lone_progress(body: bytes) -> int:
+    """The revision that a watch has reached, if its answer says nothing else. Otherwise 0."""
+    return EVENT.unpack(body)[1] if len(body) == EVENT.size and body[0] == PROGRESS else 0
+
+
 def refusal(host: str, status: int, body: bytes) -> SynodError:
     try:
         fields = json.loads(body)

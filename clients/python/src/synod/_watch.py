@@ -57,6 +57,7 @@ class Stream:
         if reply := self._reply:
             self._reply = None
             reply.channel.end(reply.call)
+            self._after = reply.call.reached or self._after
 
     async def _open(self, deadline: float | None = None) -> None:
         """The stream stays closed if no node can serve it now."""
@@ -85,11 +86,13 @@ class Stream:
             return None
         call, channel = reply.call, reply.channel
         if not call.answers:
+            call.is_idle = not (self._held or self._needs_initial)
             await channel.wait(call, until)
         if not (call.answers or call.failure):
             return None
 
         if isinstance(result := channel.result_of(call), bytes):
+            call.is_idle = False  # first, because another thread may be reading the channel
             call.answers.popleft()
             call.read += backlog_of(result)
             return result
