@@ -1,6 +1,7 @@
 """Runs the commands of `driver.py` on the asyncio client, whose event loop has a thread of its own."""
 
 import asyncio
+import contextlib
 import inspect
 import sys
 import threading
@@ -9,6 +10,7 @@ import driver
 import synod.asyncio
 
 loop = asyncio.new_event_loop()
+tasks = []
 
 
 async def awaited(awaitable):
@@ -43,6 +45,28 @@ class Blocking:
     def __exit__(self, *exception):
         return self.__aexit__(*exception)
 
+
+async def note_events(client, key, after):
+    with contextlib.suppress(synod.CompactedError):
+        async for event in client.watch(key, after=after):
+            driver.seen.append(event.revision)
+
+
+async def note_lock(client, name, ttl):
+    async with client.lock(name, ttl=ttl, strict=False):
+        driver.seen.append(name)
+
+
+def as_task(function):
+    def start(client, *arguments):
+        tasks.append(asyncio.run_coroutine_threadsafe(function(client._target, *arguments), loop))
+
+    return start
+
+
+# With a thread for each of thousands of watches, the loop would spend its time waiting for the interpreter's lock.
+driver.start_watch = as_task(note_events)
+driver.start_waiter = as_task(note_lock)
 
 threading.Thread(target=loop.run_forever, daemon=True).start()
 with Blocking(Client(timeout=int(sys.argv[1]) / 1000)) as client:

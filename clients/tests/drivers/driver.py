@@ -48,6 +48,14 @@ def in_background(function, *arguments):
     threading.Thread(target=function, args=arguments, daemon=True).start()
 
 
+def start_watch(client, key, after):
+    in_background(note_events, client.watch(key, after=after))
+
+
+def start_waiter(client, name, ttl):
+    in_background(note_lock, client, name, ttl)
+
+
 def release(lease):
     with contextlib.suppress(synod.LockLostError):
         lease.release()
@@ -151,14 +159,14 @@ def run(client, op, key, value, n):
                 say([event.revision, {hexed(it.key): hexed(it.value) for it in event.changes}, event.is_initial])
         case "watch_many":
             for _ in range(n):
-                in_background(note_events, client.watch(key, after=int(value)))
+                start_watch(client, key, int(value))
         case "stalled_watch":
             in_background(note_events, client.watch(key, prefix=True, after=n), True)
         case "resume":
             resumed.set()
         case "wait_many":
             for _ in range(int(value)):
-                in_background(note_lock, client, key.decode(), n / 1000)
+                start_waiter(client, key.decode(), n / 1000)
         case "seen":
             return len(seen)
         case "follow" | "slow_follow":
