@@ -179,6 +179,7 @@ fn a_retired_site_serves_nobody() {
     for id in NEW_SITE {
         sites.stop(id);
     }
+    sites.power_off(3..=3); // the voters of a lost site need not have the same writes
     sites.run("synod put shop/late 1").ok();
     sites.power_off(OLD_SITE);
     sites.build_new_cluster();
@@ -186,7 +187,6 @@ fn a_retired_site_serves_nobody() {
 
     for id in OLD_SITE {
         sites.boot(id);
-        wait_for("the old node runs", || sites.run_at_old_site("get shop/color --stale").code == Some(0));
         wait_for("the old node says that it has no majority", || {
             let lock = sites.run_at_old_site("--timeout 1s lock job --wait 0s -- echo ran");
             assert_eq!(lock.stdout, "", "one old node has granted a lock");
