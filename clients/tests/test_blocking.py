@@ -297,18 +297,23 @@ def test_follow_yields_revisions_that_arrive_together(monkeypatch):
 def test_progress_wakes_only_a_watch_that_waits_for_it(monkeypatch):
     read = []
     monkeypatch.setattr("synod._watch.events_of", lambda body: read.append(body) or events_of(body))
-    has_begun = threading.Event()
-    quiet = [event("progress", 2), event("progress", 3)]
-    first = [event("initial", k="1"), Delayed(0.3, event("progress", 1))]
-    first += [lambda _: has_begun.wait(PATIENCE) and [*quiet, LOST]]
+    steps = threading.Semaphore(0)
+
+    def next_step(*script):
+        return lambda _: steps.acquire(timeout=PATIENCE) and list(script)
+
+    quiet = event("progress", 2)
+    first = [event("initial", k="1"), Delayed(0.3, event("progress", 1)), next_step(quiet, event("progress", 3), LOST)]
     second = [event("progress", 3), event("change", 4, 5, k="2"), Delayed(0.3, event("progress", 5))]
-    with scripted(first, second) as (url, seen), synod.Client(url, attempt_timeout=20) as client:
+    second += [next_step(event("progress", 6), event("change", 7, k="3"), LOST)]
+    third = [event("progress", 7), event("change", 8, k="4")]
+    with scripted(first, second, third) as (url, seen), synod.Client(url, attempt_timeout=20) as client:
         watch = client.watch("k", initial=True)
-        assert next(watch).is_initial
-        has_begun.set()
-        assert next(watch).revision == 4
-    assert seen[1].path.endswith("&after=3")
-    assert quiet[0].body not in read
+        for revision in (1, 4, 7, 8):
+            assert next(watch).revision == revision
+            steps.release()
+    assert [it.path.partition("&")[2] for it in seen] == ["initial", "after=3", "after=7"]
+    assert quiet.body not in read
 
 
 def test_large_changes_do_not_make_a_consumer_slow(monkeypatch):

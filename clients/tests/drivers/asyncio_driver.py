@@ -60,6 +60,7 @@ async def note_lock(client, name, ttl):
 def as_task(function):
     def start(client, *arguments):
         tasks.append(asyncio.run_coroutine_threadsafe(function(client._target, *arguments), loop))
+        tasks[-1].add_done_callback(lambda task: task.result())  # prints an exception, which fails the test
 
     return start
 

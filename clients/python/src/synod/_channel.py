@@ -89,7 +89,7 @@ class Call:
         self.is_idle = False
         """A watch's consumer has dealt with all that it has read, and waits for nothing but a change."""
         self.reached = 0
-        """The revision of a progress that has arrived while the watch was idle, and after its last answer."""
+        """The revision of the last progress that has arrived while the watch was idle."""
         # These two belong to `Channel.wait`.
         self.waiter: Any = None
         self.until = math.inf
@@ -271,7 +271,6 @@ class Channel(ABC):
             call.reached = reached
             return
         else:
-            call.reached = 0
             if not call.answers:
                 call.behind_since = self.heard
             elif call.received - call.read > UNREAD_BYTES_MAX and self.heard - call.behind_since > LAG_MAX:

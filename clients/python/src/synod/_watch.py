@@ -57,7 +57,8 @@ class Stream:
         if reply := self._reply:
             self._reply = None
             reply.channel.end(reply.call)
-            self._after = reply.call.reached or self._after
+            if reached := reply.call.reached:
+                self._after = max(reached, self._after or 0)
 
     async def _open(self, deadline: float | None = None) -> None:
         """The stream stays closed if no node can serve it now."""
