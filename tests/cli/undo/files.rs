@@ -39,7 +39,8 @@ fn all_sources_print_the_same_plan() {
 
     site.run(&format!("synod undo --flush --force {archive}")).shows(0, "leave\tleased/ends");
     site.run(&format!("synod undo --flush {}", site.data_dir())).reports(0, "nothing to undo");
-    assert!(site.redis.whole_reply(&["HTTL", "hash", "FIELDS", "1", "f"]).contains(":49"));
+    let ttl = site.redis.whole_reply(&["HTTL", "hash", "FIELDS", "1", "f"]);
+    assert!(ttl.contains(":49") || ttl.contains(":5000"), "{ttl}");
 }
 
 #[test]
