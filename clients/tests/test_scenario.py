@@ -41,7 +41,7 @@ BUGS = {
         "javascript": ("src/retry.js", "mayHaveRun: state.isWrite", "mayHaveRun: false"),
     },
     ("Watcher", "gap or duplicate"): {  # a watch resumes where it began
-        "python": ("src/synod/_watch.py", "self._after = revision", ""),
+        "python": ("src/synod/_watch.py", "str(self._after)", "str(vars(self).setdefault('began', self._after))"),
         "go": ("watch.go", "w.moveTo(event.Revision)", ""),
         "javascript": ("src/watch.js", "position.after = event.revision;", ""),
     },
