@@ -185,6 +185,7 @@ fn a_retired_site_serves_nobody() {
     sites.build_new_cluster();
     assert_eq!(sites.run("synod list 2>/dev/null").ok().stdout, "shop/color\n");
 
+    let mut stale_colors = Vec::new();
     for id in OLD_SITE {
         sites.boot(id);
         wait_for("the old node says that it has no majority", || {
@@ -192,9 +193,12 @@ fn a_retired_site_serves_nobody() {
             assert_eq!(lock.stdout, "", "one old node has granted a lock");
             lock.stderr.contains("no_quorum")
         });
+        stale_colors.push(sites.run_at_old_site("get shop/color --stale").stdout);
         sites.stop(id);
         sites.shell(&format!("db{id}"), &retire).run().ok();
     }
+    // After a restart, only the last leader is sure to know that the color was chosen.
+    assert!(stale_colors.contains(&"blue\n".into()), "no old node serves stale reads: {stale_colors:?}");
 
     for id in OLD_SITE {
         sites.boot(id);
