@@ -226,8 +226,8 @@ impl Context<'_> {
             // A client that has logged out must still be able to end its watches.
             RequestOp::Unwatch { .. } if self.client.has_watched => Ok(()),
             RequestOp::ClusterConfig(request) if request.as_voter => config_requests::authorize_voter(request, self),
-            // `open-only-once-current`: until the node knows its users, any certificate counts as a monitor. A request
-            // that names no key would pass with that, so all but a diagnosis need the admin right, which nobody has.
+            // `open-only-once-current`: until the node knows its users, any certificate has the monitor's rights. Those
+            // also allow requests that name no key. So the admin check refuses every request except diagnostics.
             _ if matches!(self.shared.access, Access::Unknown) && !rights::is_diagnosis(op) => {
                 self.authorize(Right::Admin).or_else(|denied| self.reconsider(op, denied))
             }
